@@ -119,9 +119,7 @@ impl Verdict<'_> {
                 name(&mut text, intention);
                 let _ = write!(text, "Permissions: {})", permissions.len());
             }
-            Verdict::Default(action) => {
-                let _ = write!(text, "No intention matched; the default is {action}");
-            }
+            Verdict::Default(_) => text.push_str("Default behavior configured by ACLs"),
         }
         text
     }

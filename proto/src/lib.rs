@@ -34,6 +34,7 @@ pub mod hcl;
 pub mod index;
 pub mod instance;
 pub mod intention;
+pub mod json;
 pub mod kv;
 pub mod name;
 pub mod node;

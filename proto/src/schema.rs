@@ -34,6 +34,37 @@ macro_rules! inline {
     };
 }
 
+/// Adds a field that the type expresses by others.
+fn add(schema: &mut Schema, name: &str, field: serde_json::Value) {
+    if let Some(fields) = schema.get_mut("properties").and_then(serde_json::Value::as_object_mut) {
+        fields.insert(name.to_owned(), field);
+    }
+}
+
+/// Adds `Locality`, which becomes metadata.
+pub(crate) fn with_locality(schema: &mut Schema) {
+    let text = serde_json::json!({"type": "string"});
+    let field = serde_json::json!({
+        "type": ["object", "null"],
+        "description": "Stored as the metadata region and zone",
+        "properties": {"Region": text, "Zone": text},
+    });
+    add(schema, "Locality", field);
+}
+
+/// Adds `Ports` and `Locality`, which become the port and metadata.
+pub(crate) fn with_ports_and_locality(schema: &mut Schema) {
+    let port = serde_json::json!({"type": "integer", "minimum": 0, "maximum": 65535});
+    let field = serde_json::json!({
+        "type": ["array", "null"],
+        "description": "One port, instead of Port",
+        "maxItems": 1,
+        "items": {"type": "object", "properties": {"Port": port}},
+    });
+    add(schema, "Ports", field);
+    with_locality(schema);
+}
+
 inline!(GoDuration, "Duration", {
     "type": "string",
     "description": "A duration in Go's notation, such as 10s or 1m30s; in requests also a number of nanoseconds"

@@ -23,6 +23,7 @@ pub const NODE_ADDRESS_PARAM: &str = "node-address";
 /// Body of `PUT /v1/agent/service/register`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(transform = crate::schema::with_ports_and_locality))]
 #[serde(default)]
 pub struct ServiceRequest {
     #[serde(rename(serialize = "ID", deserialize = "id"), skip_serializing_if = "String::is_empty")]

@@ -227,7 +227,7 @@ pub struct CatalogService {
     /// Mesh settings.
     pub service_connect: serde_json::Value,
     #[serde(default)]
-    /// Always null.
+    /// The region and the zone, which are stored as metadata; null without them.
     pub service_locality: serde_json::Value,
     #[serde(default)]
     /// When the instance was first registered.
@@ -261,9 +261,19 @@ impl CatalogService {
             service_enable_tag_override: instance.enable_tag_override,
             service_proxy: proxy_of(instance),
             service_connect: connect_of(instance),
-            service_locality: serde_json::Value::Null,
+            service_locality: locality(&instance.meta),
             create_index: instance.created,
             modify_index: instance.modified,
+        }
+    }
+}
+
+fn locality(meta: &Meta) -> serde_json::Value {
+    let place = |key: &str| meta.get(key).map(Text::to_string);
+    match (place("region"), place("zone")) {
+        (None, None) => serde_json::Value::Null,
+        (region, zone) => {
+            serde_json::json!({"Region": region.unwrap_or_default(), "Zone": zone.unwrap_or_default()})
         }
     }
 }
@@ -293,6 +303,7 @@ pub struct CatalogNodeServices {
 /// A service in a catalog registration.
 #[derive(Debug, Clone, Default, PartialEq, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(transform = crate::schema::with_ports_and_locality))]
 #[serde(default, rename_all(serialize = "PascalCase"))]
 #[allow(missing_docs, reason = "the fields are those of ServiceRequest, under the catalog's names")]
 pub struct CatalogServiceRequest {
@@ -351,6 +362,7 @@ pub struct CatalogCheckRequest {
 /// Body of `PUT /v1/catalog/register`.
 #[derive(Debug, Clone, Default, PartialEq, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(transform = crate::schema::with_locality))]
 #[serde(default, rename_all(serialize = "PascalCase"))]
 pub struct RegisterRequest {
     #[serde(rename(serialize = "ID", deserialize = "id"))]

@@ -330,6 +330,47 @@ mod tests {
         check(r#"{"name":"a","alias_service":"web"}"#, "alias");
     }
 
+    /// Reads do not show these fields, so nothing else would notice if one were passed over.
+    #[test]
+    fn each_field_changes_the_check() {
+        for (base, fields) in [
+            (
+                r#""HTTP": "https://a/""#,
+                &[
+                    r#""HTTP": "https://b/""#,
+                    r#""Header": {"A": ["b"]}"#,
+                    r#""Method": "PUT""#,
+                    r#""Body": "b""#,
+                    r#""DisableRedirects": true"#,
+                    r#""TLSServerName": "b""#,
+                    r#""TLSSkipVerify": true"#,
+                    r#""OutputMaxSize": 7"#,
+                    r#""SuccessBeforePassing": 7"#,
+                    r#""FailuresBeforeCritical": 7"#,
+                    r#""FailuresBeforeCritical": 7, "FailuresBeforeWarning": 2"#,
+                    r#""DeregisterCriticalServiceAfter": "7m""#,
+                ][..],
+            ),
+            (r#""TCP": "a:1""#, &[r#""TCP": "b:1""#, r#""TCPUseTLS": true"#]),
+            (r#""UDP": "a:1""#, &[r#""UDP": "b:1""#]),
+            (r#""GRPC": "a:1""#, &[r#""GRPC": "b:1""#, r#""GRPCUseTLS": true"#]),
+            (r#""H2PING": "a:1""#, &[r#""H2PING": "b:1""#, r#""H2PingUseTLS": false"#]),
+            (r#""Timeout": "1s", "Args": ["a"]"#, &[r#""Timeout": "2s""#]),
+        ] {
+            let with = |fields: &str| read(&format!(r#"{{"Name": "a", "Interval": "9s", {base}{fields}}}"#)).unwrap();
+            for field in fields {
+                assert_ne!(with(&format!(", {field}")), with(""), "{field}");
+            }
+        }
+        let read = |fields: &str| read(&format!(r#"{{"Name": "a", {fields}}}"#)).unwrap();
+        let run = |program: &str| read(&format!(r#""Interval": "9s", {program}"#));
+        assert_ne!(run(r#""Args": ["a"]"#), run(r#""Args": ["b"]"#));
+        assert_eq!(run(r#""Args": ["a"]"#), run(r#""ScriptArgs": ["a"]"#));
+        assert_ne!(read(r#""TTL": "9s""#), read(r#""TTL": "8s""#));
+        assert_ne!(read(r#""AliasService": "a""#), read(r#""AliasService": "b""#));
+        assert_ne!(read(r#""AliasNode": "a""#), read(r#""AliasNode": "b""#));
+    }
+
     #[test]
     fn ten_nanoseconds_become_a_second() {
         let new = read(r#"{"name":"s","args":["sh","-c","/bin/true"],"interval":10}"#).unwrap();

@@ -11,7 +11,8 @@ use serde::{Deserialize, forward_to_deserialize_any};
 use serde_json::{Map, Value};
 
 use super::newer_fields;
-pub(crate) use super::newer_fields::is_same_field;
+pub(crate) use super::newer_fields::{check_tenancy, is_same_field};
+use crate::json;
 
 /// A value that is parsed and dropped, so that it can neither be stored nor logged.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -85,8 +86,7 @@ pub fn from_slice<T: DeserializeOwned>(body: &[u8], unknown: Unknown) -> Result<
     if body.iter().all(u8::is_ascii_whitespace) {
         return Err(DecodeError::new("the body is empty; expected a JSON object"));
     }
-    let value: Value = serde_json::from_slice(body).map_err(|error| DecodeError::new(error.to_string()))?;
-    from_value(value, unknown)
+    from_value(json::parse(body).map_err(DecodeError::new)?, unknown)
 }
 
 /// Converts a JSON value that has been parsed already.
@@ -123,7 +123,7 @@ impl Loose {
             Value::Object(map) => map,
             _ => Map::new(),
         };
-        newer_fields::check_tenancy(&map).map_err(DecodeError::new)?;
+        check_tenancy(&map).map_err(DecodeError::new)?;
         newer_fields::express(name, &mut map).map_err(DecodeError::new)?;
         let mut known = Vec::with_capacity(map.len());
         for (name, value) in map {

@@ -32,6 +32,7 @@ pub mod proxy;
 pub mod query;
 pub mod session;
 pub mod sidecar;
+pub mod traffic;
 #[cfg(feature = "server")]
 pub mod txn;
 pub mod valid;

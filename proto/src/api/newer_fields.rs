@@ -17,13 +17,16 @@ pub(crate) fn is_same_field(one: &str, other: &str) -> bool {
     letters(one).eq(letters(other))
 }
 
-/// Refuses another namespace or partition than the default one, in every object of a request. Without this, the objects of
-/// two teams would replace one another.
+/// Refuses another namespace or partition than the default one, and the services of peers, in every object of a request.
+/// Without this, the objects of two teams would replace one another, and a rule for a peer would apply to this cluster.
 ///
 /// # Errors
 /// Names the field and what is accepted.
-pub(super) fn check_tenancy(fields: &Map<String, Value>) -> Result<(), String> {
+pub(crate) fn check_tenancy(fields: &Map<String, Value>) -> Result<(), String> {
     for (name, value) in fields {
+        if is_same_field("SourcePeer", name) && !matches!(value.as_str(), None | Some("" | "local")) {
+            return Err("Invalid SourcePeer: cluster peering is not supported".to_owned());
+        }
         let selects = TENANCY.iter().find(|known| is_same_field(known, name));
         if let (Some(known), Value::String(value)) = (selects, value) {
             only_default(known, value).map_err(|error| error.to_string())?;

@@ -20,6 +20,7 @@ use super::rules::{InvalidEntry, Rules};
 use super::splitter::ServiceSplitter;
 use crate::api::decode::{DecodeError, Unknown, from_value, is_same_field};
 use crate::api::valid::validate_meta;
+use crate::json;
 use crate::name::ServiceName;
 
 /// Why a body is not a valid entry.
@@ -68,7 +69,7 @@ impl ConfigEntry {
     /// # Errors
     /// [`EntryError::Decode`] names the field that cannot be parsed, [`EntryError::Invalid`] the broken rule.
     pub fn parse(body: &[u8]) -> Result<ConfigEntry, EntryError> {
-        let value: Value = serde_json::from_slice(body).map_err(|error| EntryError::Decode(error.to_string()))?;
+        let value = json::parse(body).map_err(EntryError::Decode)?;
         let mut entry = ConfigEntry::read(value, Unknown::Refuse).map_err(EntryError::Decode)?;
         entry.normalise();
         entry.validate()?;
@@ -127,7 +128,8 @@ impl ConfigEntry {
             ConfigEntry::Splitter(entry) => entry.normalise(),
             ConfigEntry::Router(entry) => entry.normalise(),
             ConfigEntry::Intentions(entry) => entry.normalise(),
-            ConfigEntry::Resolver(_) | ConfigEntry::Opaque(_) => {}
+            ConfigEntry::Opaque(entry) => opaque::normalise(entry.kind, &mut entry.fields),
+            ConfigEntry::Resolver(_) => {}
         }
     }
 

@@ -148,6 +148,41 @@ fn a_validation_error_names_the_rule() {
     check("proxy-defaults", json!({}), "only \"global\" is supported");
 }
 
+/// Without this, a gateway of one team would route to the services of another.
+#[test]
+fn other_namespaces_are_refused_at_every_depth() {
+    for (kind, field, value) in [
+        ("service-router", "Routes", json!([{"Destination": {"Service": "a", "Namespace": "team"}}])),
+        ("service-splitter", "Splits", json!([{"Weight": 100, "Namespace": "team"}])),
+        ("service-resolver", "Redirect", json!({"Service": "a", "Namespace": "team"})),
+        ("service-resolver", "Failover", json!({"*": {"Namespace": "team"}})),
+        ("service-resolver", "Failover", json!({"*": {"Targets": [{"Service": "a", "Namespace": "team"}]}})),
+        ("service-defaults", "UpstreamConfig", json!({"Overrides": [{"Name": "a", "Namespace": "team"}]})),
+        ("service-intentions", "Sources", json!([{"Name": "a", "Action": "deny", "Namespace": "team"}])),
+        ("ingress-gateway", "Listeners", json!([{"Port": 1, "Services": [{"Name": "a", "Namespace": "team"}]}])),
+        ("terminating-gateway", "Services", json!([{"Name": "a", "namespace": "team"}])),
+        (
+            "api-gateway",
+            "Listeners",
+            json!([{"Port": 1, "Protocol": "http", "TLS": {"certificates": [{"Name": "a", "Namespace": "team"}]}}]),
+        ),
+        ("http-route", "Parents", json!([{"Kind": "api-gateway", "Name": "a", "Namespace": "team"}])),
+        ("http-route", "Rules", json!([{"Services": [{"Name": "a", "Namespace": "team"}]}])),
+        ("tcp-route", "Services", json!([{"Name": "a", "Namespace": "team"}])),
+        ("exported-services", "Services", json!([{"Name": "a", "Consumers": [{"Partition": "team"}]}])),
+    ] {
+        let name = if kind == "exported-services" { "default" } else { "web" };
+        let mut body = json!({"Kind": kind, "Name": name});
+        body[field] = value;
+        let said = refused(body.clone());
+        assert!(said.contains("only \"default\" is"), "{body}: {said}");
+        let accepted = body.to_string().replace("\"team\"", "\"default\"");
+        if let Err(error) = ConfigEntry::parse(accepted.as_bytes()) {
+            assert!(!error.to_string().contains("only \"default\""), "{accepted}: {error}");
+        }
+    }
+}
+
 #[derive(Default)]
 struct Few(BTreeMap<(EntryKind, String), ConfigEntry>);
 

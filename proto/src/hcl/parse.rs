@@ -4,6 +4,7 @@ use serde_json::Value;
 
 use super::error::Error;
 use super::reader;
+use crate::json::reason;
 
 /// Parses HCL, or JSON if the text begins with a brace.
 ///
@@ -14,8 +15,10 @@ use super::reader;
 /// The reason, with line and column. A setting that is given twice is refused, because it is unclear which value
 /// applies.
 pub fn parse(text: &str) -> Result<Value, Error> {
-    if text.trim_start().starts_with('{') {
-        return serde_json::from_str(text).map_err(|error| Error::Json(error.to_string()));
+    // Some editors begin a file with a byte-order mark.
+    let plain = text.strip_prefix('\u{feff}').unwrap_or(text);
+    if plain.trim_start().starts_with('{') {
+        return serde_json::from_str(plain).map_err(|error| Error::Json(reason(&error)));
     }
     reader::read(text)
 }

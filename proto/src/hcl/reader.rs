@@ -129,7 +129,8 @@ impl<'t> Reader<'t> {
                 *present = Value::Array(vec![present.take(), value]);
                 Ok(())
             }
-            Value::Array(list) if value.is_object() && list.iter().all(Value::is_object) => {
+            // Looking at the last one suffices: only blocks follow blocks. Looking at all takes too long for thousands.
+            Value::Array(list) if value.is_object() && list.last().is_none_or(Value::is_object) => {
                 list.push(nested(labels, value));
                 Ok(())
             }

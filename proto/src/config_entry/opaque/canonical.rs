@@ -5,7 +5,7 @@ use serde_json::{Map, Value};
 
 use super::super::kind::EntryKind;
 use super::fields::{COMMON, Field, Shape, fields};
-use crate::api::decode::{Unknown, is_same_field};
+use crate::api::decode::{Unknown, check_tenancy, is_same_field};
 use crate::duration::GoDuration;
 
 /// Converts the fields of an entry to the spelling of answers.
@@ -26,6 +26,7 @@ fn object(
     known: &[&'static [Field]],
     unknown: Unknown,
 ) -> Result<Map<String, Value>, String> {
+    check_tenancy(&given).map_err(|error| if place.is_empty() { error } else { format!("{place}: {error}") })?;
     let mut kept = Map::new();
     for (spelt, value) in given {
         let mut all = known.iter().copied().flatten();
@@ -55,20 +56,22 @@ fn object(
                 Value::Object(object(&place, inner, &[*fields], Unknown::Ignore)?)
             }
             (Shape::Object(_) | Shape::Open(_), _) => return Err(format!("{place}: expected an object")),
-            (Shape::List(fields), Value::Array(list)) => {
-                let mut items = Vec::with_capacity(list.len());
-                for (number, item) in list.into_iter().enumerate() {
-                    let place = format!("{place}[{number}]");
-                    let Value::Object(inner) = item else { return Err(format!("{place}: expected an object")) };
-                    items.push(Value::Object(object(&place, inner, &[*fields], Unknown::Refuse)?));
-                }
-                Value::Array(items)
-            }
-            (Shape::List(_), _) => return Err(format!("{place}: expected a list")),
+            (Shape::List(fields), Value::Array(list)) => objects(&place, list, fields, Unknown::Refuse)?,
+            (Shape::OpenList(fields), Value::Array(list)) => objects(&place, list, fields, Unknown::Ignore)?,
+            (Shape::List(_) | Shape::OpenList(_), _) => return Err(format!("{place}: expected a list")),
         };
         kept.insert((*name).to_owned(), value);
     }
     Ok(kept)
+}
+
+fn objects(place: &str, list: Vec<Value>, fields: &'static [Field], unknown: Unknown) -> Result<Value, String> {
+    let items = list.into_iter().enumerate().map(|(number, item)| {
+        let place = format!("{place}[{number}]");
+        let Value::Object(inner) = item else { return Err(format!("{place}: expected an object")) };
+        Ok(Value::Object(object(&place, inner, &[fields], unknown)?))
+    });
+    items.collect()
 }
 
 #[cfg(test)]
@@ -107,11 +110,15 @@ mod tests {
     #[test]
     fn gateways_of_the_newest_go_client_are_accepted() {
         let gateway = json!({"Kind": "api-gateway", "Name": "in", "TLS": {"Enabled": false}, "Listeners": [
-            {"Name": "l", "Hostname": "", "Port": 80, "Protocol": "http", "TLS": {"Certificates": null},
+            {"Name": "l", "Hostname": "", "Port": 80, "Protocol": "http",
+                "TLS": {"Certificates": [{"Kind": "inline-certificate", "Name": "c"}]},
                 "MaxRequestHeadersKB": 96}],
             "Defaults": {"MaxConnections": 5, "MaxPendingRequests": null, "MaxConcurrentRequests": null},
             "ExtAuthz": {"Enabled": true}, "Status": {"Conditions": null}});
-        assert_eq!(parse(gateway.clone()), Ok(gateway));
+        let mut shown = gateway.clone();
+        // Its client sends null for what is not set.
+        shown["Defaults"] = json!({"MaxConnections": 5});
+        assert_eq!(parse(gateway), Ok(shown));
         let route = json!({"Kind": "tcp-route", "Name": "r", "Parents": [{"Kind": "api-gateway", "Name": "in"}],
             "Services": [{"Name": "web", "TLS": {}, "Limits": {"MaxConnections": 5}}], "Status": {"Conditions": null}});
         assert_eq!(parse(route.clone()), Ok(route));
@@ -121,7 +128,7 @@ mod tests {
     fn durations_become_numbers() {
         let written = json!({"Kind": "ingress-gateway", "Name": "in", "defaults": {"max_connections": 3,
             "passive_health_check": {"interval": "1s", "base_ejection_time": 7, "MaxFailures": 2}}});
-        let shown = json!({"max_connections": 3,
+        let shown = json!({"MaxConnections": 3, "MaxPendingRequests": 0, "MaxConcurrentRequests": 0,
             "PassiveHealthCheck": {"Interval": 1_000_000_000, "BaseEjectionTime": 7, "MaxFailures": 2}});
         assert_eq!(parse(written).unwrap()["Defaults"], shown);
         let keys = json!({"Kind": "jwt-provider", "Name": "j",

@@ -14,6 +14,8 @@ pub(super) enum Shape {
     List(&'static [Field]),
     /// An object that may have other fields, too, which are stored as written.
     Open(&'static [Field]),
+    /// A list of such objects.
+    OpenList(&'static [Field]),
     /// A duration, stored in nanoseconds, the only form that Consul's clients read here.
     Nanos,
 }
@@ -21,7 +23,7 @@ pub(super) enum Shape {
 /// The name in answers, and the shape.
 pub(super) type Field = (&'static str, Shape);
 
-use Shape::{Any, List, Nanos, Object, Open, Text};
+use Shape::{Any, List, Nanos, Object, Open, OpenList, Text};
 
 /// The fields of every kind.
 pub(super) const COMMON: &[Field] = &[("Namespace", Text), ("Partition", Text), ("Meta", Any)];
@@ -54,7 +56,15 @@ const INGRESS_SERVICE: &[Field] = &[
 ];
 const INGRESS: &[Field] = &[
     ("TLS", Any),
-    ("Defaults", Open(&[PASSIVE_HEALTH_CHECK])),
+    (
+        "Defaults",
+        Open(&[
+            ("MaxConnections", Any),
+            ("MaxPendingRequests", Any),
+            ("MaxConcurrentRequests", Any),
+            PASSIVE_HEALTH_CHECK,
+        ]),
+    ),
     ("Listeners", List(&[("Port", Any), ("Protocol", Text), ("TLS", Any), ("Services", List(INGRESS_SERVICE))])),
 ];
 const TERMINATING: &[Field] = &[(
@@ -100,14 +110,22 @@ const API_GATEWAY: &[Field] = &[
             ("Hostname", Text),
             ("Port", Any),
             ("Protocol", Text),
-            ("TLS", Any),
+            ("TLS", Open(&[("Certificates", OpenList(&[]))])),
             ("Override", Any),
             ("Default", Any),
             ("MaxRequestHeadersKB", Any),
         ]),
     ),
     ("TLS", Any),
-    ("Defaults", Open(&[PASSIVE_HEALTH_CHECK])),
+    (
+        "Defaults",
+        Open(&[
+            ("MaxConnections", Any),
+            ("MaxPendingRequests", Any),
+            ("MaxConcurrentRequests", Any),
+            PASSIVE_HEALTH_CHECK,
+        ]),
+    ),
     ("ExtAuthz", Any),
     STATUS,
 ];
@@ -116,7 +134,10 @@ const ROUTE_FILTERS: Field =
     ("Filters", Open(&[("TimeoutFilter", Open(&[("RequestTimeout", Nanos), ("IdleTimeout", Nanos)]))]));
 const HTTP_ROUTE: &[Field] = &[
     PARENTS,
-    ("Rules", List(&[ROUTE_FILTERS, ("ResponseFilters", Any), ("Matches", Any), ("Services", Any)])),
+    (
+        "Rules",
+        List(&[ROUTE_FILTERS, ("ResponseFilters", Any), ("Matches", Any), ("Services", OpenList(&[ROUTE_FILTERS]))]),
+    ),
     ("Hostnames", Any),
     STATUS,
 ];

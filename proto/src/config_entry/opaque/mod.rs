@@ -8,5 +8,18 @@ mod canonical;
 mod fields;
 mod valid;
 
+use serde_json::{Map, Value};
+
 pub(super) use canonical::canonical;
 pub(super) use valid::validate;
+
+use super::kind::EntryKind;
+
+/// Adds the fields that answers always have: clients of an ingress gateway read its three limits without a check.
+pub(super) fn normalise(kind: EntryKind, fields: &mut Map<String, Value>) {
+    if let (EntryKind::IngressGateway, Some(Value::Object(defaults))) = (kind, fields.get_mut("Defaults")) {
+        for limit in ["MaxConnections", "MaxPendingRequests", "MaxConcurrentRequests"] {
+            defaults.entry(limit).or_insert(Value::from(0));
+        }
+    }
+}

@@ -1,0 +1,107 @@
+//! `PUT /v1/traffic`: what a process reports about its calls. Consul does not have it.
+//!
+//! A field that is added later needs a default, because processes and nodes are upgraded separately.
+
+use serde::{Deserialize, Serialize};
+
+/// The time between two summaries of a process, unless the node asks for more, in milliseconds.
+pub const INTERVAL_MS: u32 = 5_000;
+/// The most services in a summary.
+pub const SERVICES_MAX: usize = 128;
+/// The most endpoints in a summary, of all its services together.
+pub const ENDPOINTS_MAX: usize = 256;
+/// The upper bounds of the buckets of [`Durations`], in microseconds.
+pub const BOUNDS_US: [u64; 15] = [
+    500, 1_000, 2_500, 5_000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000, 1_000_000, 2_500_000, 5_000_000,
+    10_000_000, 30_000_000,
+];
+
+/// Numbers of calls by the time to the response headers. The last bucket has those above all bounds.
+pub type Durations = [u64; BOUNDS_US.len() + 1];
+
+/// The calls of one process since its last summary.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "PascalCase", default)]
+#[non_exhaustive]
+pub struct TrafficSummary {
+    /// The service that makes the calls.
+    pub caller: String,
+    /// Tells the processes of a caller apart. A summary replaces the last one of its process.
+    pub process: String,
+    /// The time in which the calls were made, in milliseconds.
+    pub period_ms: u32,
+    /// The called services; at most 128.
+    pub services: Vec<ServiceCalls>,
+    /// The number of called services that did not fit.
+    pub omitted: u32,
+}
+
+/// The calls to one service.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "PascalCase", default)]
+#[non_exhaustive]
+pub struct ServiceCalls {
+    /// The service.
+    pub service: String,
+    /// Attempts at its endpoints, and calls that found no endpoint.
+    pub calls: u64,
+    /// Those that failed.
+    pub errors: u64,
+    /// Timed calls by duration: up to 0.5, 1, 2.5, 5, 10, 25, 50, 100, 250, 500 ms, 1, 2.5, 5, 10, 30 s, and above.
+    pub durations: Durations,
+    /// The ejected and the most called endpoints; at most 256 in a summary.
+    pub endpoints: Vec<EndpointCalls>,
+}
+
+/// The calls to one endpoint.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "PascalCase", default)]
+#[non_exhaustive]
+pub struct EndpointCalls {
+    /// The ID of the instance.
+    #[serde(rename = "ID")]
+    pub id: String,
+    /// Its node.
+    pub node: String,
+    /// Attempts.
+    pub calls: u64,
+    /// Those that failed.
+    pub errors: u64,
+    /// Why the process has ejected it, if it has.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ejected: Option<EjectionCause>,
+}
+
+/// Why an endpoint is ejected.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum EjectionCause {
+    /// No connection could be opened.
+    Connect,
+    /// Too many calls in a row failed.
+    Failures,
+    /// Outlier detection found it worse than the others.
+    Outlier,
+    /// Enough other clients have ejected it.
+    Peers,
+    /// A cause of a later release.
+    #[serde(other)]
+    Other,
+}
+
+/// The answer to a summary.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "PascalCase", default)]
+#[non_exhaustive]
+pub struct TrafficReceipt {
+    /// False while there is no leader, or its table is full.
+    pub stored: bool,
+    /// When the next summary is expected, in milliseconds.
+    pub next_ms: u32,
+}
