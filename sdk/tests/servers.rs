@@ -154,3 +154,30 @@ async fn http1_is_detected_after_a_downgrade_of_the_server() {
     assert_eq!(registry.traffic().over_http2, 1);
     client.shutdown().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn traffic_summaries_go_only_where_they_are_wanted() {
+    const STORED: (&str, Fault) = ("PUT /v1/traffic", Fault::Status(200, r#"{"Stored": true, "NextMs": 5000}"#));
+    // A minute of calls, then a minute without.
+    for (case, on, (path, fault), expected) in [
+        ("a control node", true, STORED, 13..=15),
+        ("switched off", false, STORED, 0..=0),
+        ("Consul", true, ("OPTIONS /v1/openapi.json", Fault::Status(404, "")), 0..=0),
+        ("an older node", true, (STORED.0, Fault::Status(404, "")), 1..=1),
+        ("no permission", true, (STORED.0, Fault::Status(403, "")), 1..=1),
+    ] {
+        let registry = Registry::start();
+        registry.add("web", "web-1", 80);
+        registry.fault("", path, fault);
+        let client = registry.builder().report_traffic(on).build().unwrap();
+        let balancer = client.balancer("web", callboard::balance::Policy::default()).unwrap();
+        assert!(balancer.ready().await);
+        for _ in 0..60 {
+            balancer.pick(&callboard::balance::PickRequest::any()).unwrap().release();
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+        tokio::time::sleep(Duration::from_secs(60)).await;
+        let sent = registry.count("/v1/traffic");
+        assert!(expected.contains(&sent), "{case}: {sent} summaries");
+    }
+}

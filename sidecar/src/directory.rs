@@ -273,6 +273,7 @@ impl Directory {
             (0..self.workers).map(|worker| WorkerUpstream::new(Arc::clone(&upstream), worker, &*make).map(Arc::new));
         let locals = locals.collect::<Result<_, _>>()?;
         if let Some(client) = &client {
+            client.summarize(service, Arc::downgrade(&upstream) as _);
             // From here on the service is watched as long as the upstream exists, not as long as the client.
             client.forget(service);
         }

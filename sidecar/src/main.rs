@@ -7,8 +7,10 @@
 mod application;
 mod reload;
 
+use std::ffi::OsString;
 use std::future::{Future, pending, ready};
 use std::io::Write;
+use std::path::PathBuf;
 use std::pin::Pin;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -16,7 +18,7 @@ use std::sync::Arc;
 use anyhow::Context;
 use application::Application;
 use callboard_sidecar::{Config, Error, Flags, Inherited, Lifecycle, Server};
-use clap::{Parser, Subcommand};
+use clap::{CommandFactory, Parser, Subcommand};
 use sd_notify::NotifyState;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
@@ -24,6 +26,11 @@ use tokio::sync::mpsc;
 /// Give an application a local port for each service that it calls, and register it
 #[derive(Parser)]
 #[command(name = "callboard-sidecar", version, max_term_width = 100, args_conflicts_with_subcommands = true)]
+#[command(after_help = "\
+Examples:
+  callboard-sidecar --upstream payments=127.0.0.1:9101
+  callboard-sidecar --service web --port 8080 --check-http /health
+  callboard-sidecar --config /etc/callboard/sidecar.toml")]
 struct Arguments {
     #[command(subcommand)]
     command: Option<Command>,
@@ -34,6 +41,7 @@ struct Arguments {
 #[derive(Subcommand)]
 enum Command {
     /// Start the application as well: pass signals on to it, drain before it ends, and exit as it does
+    #[command(after_help = "Examples:\n  callboard-sidecar run --service web --port 8080 -- ./server")]
     Run {
         #[command(flatten)]
         flags: Box<Flags>,
@@ -42,12 +50,26 @@ enum Command {
         command: Vec<String>,
     },
     /// Check the settings and exit
+    #[command(after_help = "Examples:\n  callboard-sidecar check --config /etc/callboard/sidecar.toml")]
     Check {
         #[command(flatten)]
         flags: Box<Flags>,
     },
     /// Print the JSON schema of the settings file
+    #[command(after_help = "Examples:\n  callboard-sidecar schema > sidecar.schema.json")]
     Schema,
+    /// Print a completion script for a shell
+    #[command(after_help = "Examples:\n  callboard-sidecar completion bash > /etc/bash_completion.d/callboard-sidecar")]
+    Completion {
+        /// Shell
+        shell: clap_complete::Shell,
+    },
+    /// Write the manual pages into a folder
+    #[command(after_help = "Examples:\n  callboard-sidecar man /usr/local/share/man/man1")]
+    Man {
+        /// Folder; created if it does not exist
+        folder: PathBuf,
+    },
 }
 
 // It takes 4 % less CPU per request than the system allocator, for some more memory when idle. Disable the feature where
@@ -57,20 +79,30 @@ enum Command {
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    let arguments = Arguments::parse();
+    let arguments = Arguments::parse_from(with_two_dashes(std::env::args_os().collect()));
+    let allows_colour = std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
     tracing_subscriber::fmt()
         .with_env_filter(
             tracing_subscriber::EnvFilter::try_from_env("CALLBOARD_LOG")
                 .unwrap_or_else(|_| tracing_subscriber::EnvFilter::new("info")),
         )
         .with_writer(std::io::stderr)
-        .with_ansi(std::io::IsTerminal::is_terminal(&std::io::stderr()))
+        .with_ansi(allows_colour && std::io::IsTerminal::is_terminal(&std::io::stderr()))
         .init();
     let result = match arguments.command {
         None => start(arguments.flags, &[]),
         Some(Command::Run { flags, command }) => start(*flags, &command),
         Some(Command::Check { flags }) => Config::load(*flags).map(|_| ExitCode::SUCCESS).map_err(Into::into),
         Some(Command::Schema) => print(&format!("{:#}\n", Config::schema())).map(|()| ExitCode::SUCCESS),
+        Some(Command::Completion { shell }) => {
+            let mut script = Vec::new();
+            clap_complete::generate(shell, &mut Arguments::command(), "callboard-sidecar", &mut script);
+            print(&String::from_utf8_lossy(&script)).map(|()| ExitCode::SUCCESS)
+        }
+        Some(Command::Man { folder }) => std::fs::create_dir_all(&folder)
+            .and_then(|()| clap_mangen::generate_to(Arguments::command(), &folder))
+            .with_context(|| format!("writing to {}", folder.display()))
+            .map(|()| ExitCode::SUCCESS),
     };
     match result {
         Ok(code) => code,
@@ -88,6 +120,16 @@ fn main() -> ExitCode {
             ExitCode::from(known.map_or(1, Error::exit_code))
         }
     }
+}
+
+/// Turns `-flag`, as the control node takes it, into `--flag`. The command of the application stays as it is.
+fn with_two_dashes(mut words: Vec<OsString>) -> Vec<OsString> {
+    for word in words.iter_mut().skip(1).take_while(|word| *word != "--") {
+        if let [b'-', b'a'..=b'z', b'a'..=b'z', ..] = word.as_encoded_bytes() {
+            *word = [OsString::from("-"), word.clone()].into_iter().collect();
+        }
+    }
+    words
 }
 
 fn print(text: &str) -> anyhow::Result<()> {

@@ -10,15 +10,10 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use callboard::call::CallCounts;
+use callboard_proto::api::traffic::{BOUNDS_US, Durations};
 use serde::Serialize;
 
 use crate::forward::failure::Failure;
-
-/// The upper bounds of the duration buckets, in microseconds.
-const BOUNDS_US: [u64; 15] = [
-    500, 1_000, 2_500, 5_000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000, 1_000_000, 2_500_000, 5_000_000,
-    10_000_000, 30_000_000,
-];
 
 /// Classes of answers, by the first digit of the status; the last one counts requests that no instance answered.
 const CLASSES: [&str; 6] = ["1xx", "2xx", "3xx", "4xx", "5xx", "error"];
@@ -56,6 +51,16 @@ impl Counters {
         self.classes[CLASSES.len() - 1].fetch_add(1, Relaxed);
         self.failures[failure as usize].fetch_add(1, Relaxed);
     }
+}
+
+/// Adds up the answers of all workers by their duration.
+pub(crate) fn durations(workers: &[Counters]) -> Durations {
+    std::array::from_fn(|bucket| workers.iter().map(|counters| counters.buckets[bucket].load(Relaxed)).sum())
+}
+
+/// Adds up the failures of one kind of all workers.
+pub(crate) fn failures(workers: &[Counters], failure: Failure) -> u64 {
+    workers.iter().map(|counters| counters.failures[failure as usize].load(Relaxed)).sum()
 }
 
 /// The counters of one worker for all its connections.

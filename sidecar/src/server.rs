@@ -438,6 +438,9 @@ fn client_builder(config: &Config) -> ClientBuilder {
     if let Some(token) = &control.token {
         builder = builder.token(token);
     }
+    if let Some(service) = &config.service {
+        builder = builder.caller(&service.name);
+    }
     // The token and TLS, unless they are set here.
     builder = builder.or_env();
     if let Some(datacenter) = &control.datacenter {

@@ -11,18 +11,20 @@ use std::time::Duration;
 
 use callboard::balance::{self, Balancer, BalancerSettings, SlowStart, hash};
 use callboard::call::{
-    BreakerSettings, CallStats, HedgeSettings, HttpService, HttpSettings, LimitSettings, ResponseBody, RetryBudget,
-    RetryPolicy,
+    BreakerSettings, CallStats, CallTotals, HedgeSettings, HttpService, HttpSettings, LimitSettings, ResponseBody,
+    RetryBudget, RetryPolicy,
 };
 use callboard::catalog::Snapshot;
 use callboard::endpoint::Health;
 use callboard::http::{PoolSettings, Protocol as PoolProtocol};
+use callboard_proto::api::traffic::Durations;
 use http::Request;
 
 use crate::catalog_feed::CatalogFeed;
 use crate::config::{CallConfig, Hash, HashBy, Policy, Protocol, ProxyProtocol, Timeouts};
+use crate::forward::failure::Failure;
 use crate::forward::request_body::RequestBody;
-use crate::metrics::{Counters, InstanceView, UpstreamView};
+use crate::metrics::{self, Counters, InstanceView, UpstreamView};
 
 /// The body of an instance's answer.
 pub(crate) type UpstreamBody = ResponseBody<RequestBody>;
@@ -289,6 +291,17 @@ impl Upstream {
     /// Returns the hash for a raw connection, of which only the client address is known.
     pub(crate) fn hash_of_client(&self, client: IpAddr) -> Option<u64> {
         matches!(&self.settings.policy, Policy::Hash(..)).then(|| source_hash(client))
+    }
+}
+
+impl CallTotals for Upstream {
+    fn without_endpoint(&self) -> u64 {
+        // The SDK counts HTTP requests itself.
+        if self.is_tcp() { metrics::failures(&self.counters, Failure::NoEndpoint) } else { 0 }
+    }
+
+    fn durations(&self) -> Durations {
+        metrics::durations(&self.counters)
     }
 }
 

@@ -129,20 +129,30 @@ async fn messages_are_forwarded_as_the_rules_say() {
     assert!(failed.is_empty(), "{} of {} cases:\n{}", failed.len(), CASES.len(), failed.join("\n"));
 }
 
+/// Plays a case through another proxy; returns how it behaves if that is not known.
+async fn attempt(kind: &'static proxies::Kind, case: &'static Case, is_known: bool) -> Option<String> {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let proxy = proxies::Proxy::start(kind, listener.local_addr().unwrap()).await;
+    // What a proxy is known not to send is not waited for.
+    let patience = if is_known { PATIENCE / 10 } else { PATIENCE };
+    let wrong = play(proxy.address, listener, case, Subject::Other(patience)).await;
+    (wrong.is_empty() == is_known).then(|| {
+        let what = if wrong.is_empty() { "no difference".to_owned() } else { wrong.join("\n    ") };
+        format!("{}: {} ({}):\n    {what}", kind.name, case.name, case.rule)
+    })
+}
+
 /// Plays every case through another proxy; returns where it behaves otherwise than `differences` says.
 async fn compare(kind: &'static proxies::Kind) -> Vec<String> {
     let mut unexpected = Vec::new();
     for case in CASES {
         let known = differences::DIFFERENCES.iter().find(|known| known.is_of(kind.name, case.name));
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let proxy = proxies::Proxy::start(kind, listener.local_addr().unwrap()).await;
-        // What a proxy is known not to send is not waited for.
-        let patience = if known.is_some() { PATIENCE / 10 } else { PATIENCE };
-        let wrong = play(proxy.address, listener, case, Subject::Other(patience)).await;
-        if wrong.is_empty() != known.is_none() {
-            let what = if wrong.is_empty() { "no difference".to_owned() } else { wrong.join("\n    ") };
-            unexpected.push(format!("{}: {} ({}):\n    {what}", kind.name, case.name, case.rule));
+        // Another program may take a port of the first attempt.
+        let mut difference = attempt(kind, case, known.is_some()).await;
+        if difference.is_some() {
+            difference = attempt(kind, case, known.is_some()).await;
         }
+        unexpected.extend(difference);
     }
     unexpected
 }

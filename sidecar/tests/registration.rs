@@ -59,7 +59,13 @@ async fn the_application_is_registered_and_becomes_critical_before_it_is_deregis
         let _ = told.await;
     }));
 
-    let (line, body) = heard.recv().await.unwrap();
+    let (line, body) = loop {
+        // The presence is opened at the same time.
+        match heard.recv().await.unwrap() {
+            (line, _) if line == "GET /v1/agent/presence" => {}
+            request => break request,
+        }
+    };
     assert!(line.starts_with("PUT /v1/agent/service/register?"), "{line}");
     assert!(line.contains("node=n1") && line.contains("node-address=10.0.0.1"), "{line}");
     let body: serde_json::Value = serde_json::from_str(&body).unwrap();

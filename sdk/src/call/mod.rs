@@ -51,7 +51,7 @@ pub use rules_watch::RulesState;
 pub(crate) use rules_watch::{RulesWatch, ServiceRules};
 pub use service::{HashKey, HttpService};
 pub use settings::{BreakerSettings, HttpSettings};
-pub use stats::{CallCounts, CallStats, ServiceCallStats};
+pub use stats::{CallCounts, CallStats, CallTotals, ServiceCallStats};
 pub use tcp::{ConnectSettings, Connector, ServiceStream};
 #[cfg(feature = "metrics")]
 pub use telemetry::{RETRIES, TRIES_FAILED};

@@ -216,7 +216,8 @@ impl<B: RequestBody> HttpService<B> {
             Box::pin(shared.first_answers()).await;
         }
         let (budget, stats) = (&*shared.budget, &*shared.stats);
-        let call = PendingCall { request, hash, begun: Instant::now(), budget, stats };
+        let begun = Instant::now();
+        let call = PendingCall { request, hash, begun, budget, stats };
         let result = match shared.rules.as_ref().and_then(|rules| rules.resolved()) {
             None => {
                 let target = shared.default_target();
@@ -230,7 +231,7 @@ impl<B: RequestBody> HttpService<B> {
             Some(rules) => shared.send_by_rules(&rules, call).await,
         };
         match &result {
-            Ok(_) => shared.stats.answered(),
+            Ok(_) => shared.stats.answered(begun),
             Err(error) => shared.stats.failed(error.reason),
         }
         result

@@ -6,6 +6,9 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
+use callboard_proto::api::traffic::{BOUNDS_US, Durations};
+use tokio::time::Instant;
+
 use crate::error::Reason;
 
 /// Counts calls, retries and hedges.
@@ -19,6 +22,27 @@ pub struct CallStats {
     hedges: AtomicU64,
     hedges_won: AtomicU64,
     refused_by_budget: AtomicU64,
+    /// None unless calls are timed.
+    durations: Option<Box<[AtomicU64; BOUNDS_US.len() + 1]>>,
+}
+
+/// What a traffic summary needs beyond the counters of endpoints, each since the start.
+#[doc(hidden)]
+pub trait CallTotals: Send + Sync {
+    /// Returns the number of calls that found no endpoint.
+    fn without_endpoint(&self) -> u64;
+    /// Returns the numbers of answered calls by their duration.
+    fn durations(&self) -> Durations;
+}
+
+impl CallTotals for CallStats {
+    fn without_endpoint(&self) -> u64 {
+        self.counts().failed(Reason::NoEndpoint)
+    }
+
+    fn durations(&self) -> Durations {
+        std::array::from_fn(|bucket| self.durations.as_ref().map_or(0, |counts| counts[bucket].load(Relaxed)))
+    }
 }
 
 /// The counters of one service and policy.
@@ -66,6 +90,10 @@ impl CallCounts {
 }
 
 impl CallStats {
+    pub(crate) fn new(timed: bool) -> Self {
+        Self { durations: timed.then(Box::default), ..Self::default() }
+    }
+
     /// Reads the counters.
     #[must_use]
     pub fn counts(&self) -> CallCounts {
@@ -84,8 +112,12 @@ impl CallStats {
         self.calls.fetch_add(1, Relaxed);
     }
 
-    pub(super) fn answered(&self) {
+    pub(super) fn answered(&self, begun: Instant) {
         self.answered.fetch_add(1, Relaxed);
+        if let Some(durations) = &self.durations {
+            let micros = begun.elapsed().as_micros();
+            durations[BOUNDS_US.partition_point(|bound| u128::from(*bound) < micros)].fetch_add(1, Relaxed);
+        }
     }
 
     #[cold]

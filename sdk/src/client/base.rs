@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use http::HeaderValue;
 
+use super::traffic::Traffic;
 use crate::config::ClientBuilder;
 use crate::endpoint::Clock;
 use crate::error::Error;
@@ -26,6 +27,7 @@ pub(super) struct Base {
     pub(super) registry: RegistryHandle,
     pub(super) config: ClientBuilder,
     pub(super) transport: TransportSettings,
+    pub(super) traffic: Arc<Traffic>,
     pub(super) probe_budget: Arc<ProbeBudget>,
     /// The retry budget of connections without their own settings.
     pub(super) retry_budget: Arc<RetryBudget>,
@@ -70,6 +72,7 @@ impl Base {
             }),
             registry: RegistryHandle::new(api, settings),
             transport,
+            traffic: Arc::new(Traffic::new(config.caller.clone())),
             config,
             probe_budget: Arc::new(ProbeBudget::new(PROBES_MAX, Clock::process())),
             retry_budget: Arc::default(),

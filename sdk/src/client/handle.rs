@@ -1,7 +1,7 @@
 //! The handle itself: what it starts for its callers, and how it ends.
 
 use std::collections::HashMap;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -11,11 +11,11 @@ use tracing::warn;
 use super::base::{Base, api_settings};
 use super::watched_services::{WatchedServices, join_group};
 use crate::balance::{Balancer, BalancerSettings};
-use crate::call::{CallStats, HttpService, HttpSettings, RulesWatch, ServiceCallStats, ServiceRules};
+use crate::call::{CallStats, CallTotals, HttpService, HttpSettings, RulesWatch, ServiceCallStats, ServiceRules};
 use crate::config::ClientBuilder;
 use crate::error::Error;
 use crate::net::RequestBody;
-use crate::registration::{HeartbeatThread, Registered, RegistrationContext, Service};
+use crate::registration::{HeartbeatThread, Presence, Registered, RegistrationContext, Service};
 use crate::registry::{Api, RegistryHandle, Transport};
 use crate::retry::RetryBudget;
 use crate::watch::{Watch, WatchHandle, WatchView};
@@ -38,9 +38,12 @@ pub struct Client {
 struct Started {
     // Set by the first registration: the thread that sends heartbeats, over its own connections.
     heartbeats: OnceLock<Option<(HeartbeatThread, Arc<Api>)>>,
+    presence: Presence,
     watched: WatchedServices,
     // The guard ends the task.
     rules: OnceLock<(Arc<RulesWatch>, DropGuard)>,
+    // Ends the task that sends traffic summaries, which starts with the first watch.
+    traffic: OnceLock<DropGuard>,
     // The rules that adapters follow, by service and settings.
     followed: Mutex<HashMap<String, Arc<ServiceRules>>>,
 }
@@ -81,6 +84,7 @@ impl Client {
     pub async fn register(&self, service: Service) -> Result<Registered, Error> {
         self.base.registry.ensure_open()?;
         let config = &self.base.config;
+        self.base.traffic.caller.get_or_init(|| service.name().to_owned());
         let heartbeats = self.started.heartbeats.get_or_init(|| self.start_heartbeats()).as_ref();
         let (started, key) = (Arc::downgrade(&self.started), service.name().to_ascii_lowercase());
         let context = RegistrationContext {
@@ -90,6 +94,7 @@ impl Client {
             tasks: self.base.registry.tasks(),
             shutdown: self.base.registry.shutdown(),
             thread: heartbeats.map(|(thread, _)| thread),
+            presence: config.dialer.is_network().then_some(&self.started.presence),
             find_watch: Box::new(move || {
                 let handle = started.upgrade()?.watched.find(&key)?;
                 Some(handle.shared.clone())
@@ -222,7 +227,7 @@ impl Client {
     /// Returns the counters of the calls over a balancer, which `Client::report_metrics` reports. One service with one
     /// policy has one set of counters.
     pub(crate) fn call_stats(&self, balancer: &Balancer) -> Arc<CallStats> {
-        self.started.watched.call_stats(balancer, self.base.config.watches_max)
+        self.started.watched.call_stats(balancer, &self.base)
     }
 
     /// Returns the counters of all calls.
@@ -257,7 +262,31 @@ impl Client {
     }
 
     fn watch_handle(&self, service: &str) -> Result<(String, Arc<WatchHandle>), Error> {
-        self.started.watched.handle(&self.base, service)
+        let handle = self.started.watched.handle(&self.base, service)?;
+        let config = &self.base.config;
+        if config.report_traffic.unwrap_or(config.dialer.is_network()) {
+            self.started.traffic.get_or_init(|| self.start_summaries());
+        }
+        Ok(handle)
+    }
+
+    fn start_summaries(&self) -> DropGuard {
+        // Weak, because the task must not keep the client alive.
+        let started = Arc::downgrade(&self.started);
+        let snapshots = move || {
+            let handles = started.upgrade().map(|started| started.watched.all()).unwrap_or_default();
+            handles.iter().map(|handle| handle.shared.newest()).collect()
+        };
+        let end = self.base.registry.shutdown().child_token();
+        let task = Arc::clone(&self.base.traffic).run(Arc::clone(self.api()), snapshots);
+        self.base.registry.tasks().spawn_until(&end, task);
+        end.drop_guard()
+    }
+
+    /// Includes counters of the calls to a service in the traffic summaries, for as long as they exist.
+    #[doc(hidden)]
+    pub fn summarize(&self, service: &str, totals: Weak<dyn CallTotals>) {
+        self.base.traffic.add(service, totals);
     }
 
     /// Ends everything the client started: deregisters instances, ends watches and closes connections. Returns when no

@@ -14,6 +14,7 @@ mod locks;
 mod mesh;
 mod requests;
 mod session;
+mod traffic;
 mod typed;
 mod watched_services;
 

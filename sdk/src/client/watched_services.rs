@@ -105,15 +105,19 @@ impl WatchedServices {
         services.recent.clear();
     }
 
-    /// Returns the counters of the calls over a balancer. Above `max` sets of counters, those without a caller are
-    /// dropped.
-    pub(super) fn call_stats(&self, balancer: &Balancer, max: usize) -> Arc<CallStats> {
+    /// Returns the counters of the calls over a balancer. Above `watches_max` sets of counters, those without a caller
+    /// are dropped.
+    pub(super) fn call_stats(&self, balancer: &Balancer, base: &Base) -> Arc<CallStats> {
         let key = (Arc::clone(balancer.snapshot().service()), balancer.policy().name());
         let calls = &mut self.0.lock().calls;
-        if calls.len() >= max && !calls.contains_key(&key) {
+        if calls.len() >= base.config.watches_max && !calls.contains_key(&key) {
             calls.retain(|_, stats| Arc::strong_count(stats) > 1);
         }
-        Arc::clone(calls.entry(key).or_default())
+        Arc::clone(calls.entry(key).or_insert_with_key(|(service, _)| {
+            let stats = Arc::new(CallStats::new(base.config.time_calls));
+            base.traffic.add(service, Arc::downgrade(&stats) as _);
+            stats
+        }))
     }
 
     /// Returns the counters of all calls.

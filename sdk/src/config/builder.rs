@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use callboard_proto::NodeName;
+use callboard_proto::{NodeName, ServiceName};
 
 use crate::endpoint::{Ejection, Endpoint};
 use crate::error::Error;
@@ -30,6 +30,9 @@ pub struct ClientBuilder {
     pub(crate) cache_dir: Option<PathBuf>,
     pub(crate) stale_reads: bool,
     pub(crate) follow_rules: bool,
+    pub(crate) report_traffic: Option<bool>,
+    pub(crate) caller: Option<String>,
+    pub(crate) time_calls: bool,
     pub(crate) connect_timeout: Duration,
     pub(crate) request_timeout: Duration,
     pub(crate) wait: Duration,
@@ -79,6 +82,9 @@ impl Default for ClientBuilder {
             cache_dir: None,
             stale_reads: true,
             follow_rules: true,
+            report_traffic: None,
+            caller: None,
+            time_calls: false,
             connect_timeout: Duration::from_secs(2),
             request_timeout: Duration::from_secs(10),
             wait: Duration::from_secs(60),
@@ -167,6 +173,27 @@ impl ClientBuilder {
     /// Sets whether HTTP calls follow the registry's config entries, on by default: see [`crate::route`].
     pub fn follow_rules(mut self, on: bool) -> Self {
         self.follow_rules = on;
+        self
+    }
+
+    /// Sets whether a summary of the calls is sent to Callboard's control nodes every five seconds, for the console and
+    /// `callboard top`. On by default; off with [`Dialer::Memory`].
+    pub fn report_traffic(mut self, on: bool) -> Self {
+        self.report_traffic = Some(on);
+        self
+    }
+
+    /// Sets the name of this program in traffic summaries. By default it is the first service that the client registers,
+    /// or `unnamed`.
+    pub fn caller(mut self, name: impl Into<String>) -> Self {
+        self.caller = Some(name.into());
+        self
+    }
+
+    /// Sets whether traffic summaries include the latency of [`crate::Client::http`]. Off by default, because each call
+    /// then reads the clock once more.
+    pub fn time_calls(mut self, on: bool) -> Self {
+        self.time_calls = on;
         self
     }
 
@@ -327,6 +354,9 @@ impl ClientBuilder {
         }
         if let Some((name, _)) = &self.node {
             NodeName::parse(name).map_err(|error| Error::Config { setting: "node", reason: error.to_string() })?;
+        }
+        if let Some(name) = &self.caller {
+            ServiceName::parse(name).map_err(|error| Error::Config { setting: "caller", reason: error.to_string() })?;
         }
         let zero = [
             ("connect_timeout", self.connect_timeout),

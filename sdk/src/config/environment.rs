@@ -27,6 +27,7 @@ impl ClientBuilder {
     /// | `…_HTTP_SSL` | `true`: every server is reached by TLS, also one that is given as `http://` |
     /// | `…_HTTP_SSL_VERIFY` | `false`: the servers' certificates are not verified |
     /// | `…_CACERT`, `…_CAPATH`, `…_CLIENT_CERT`, `…_CLIENT_KEY`, `…_TLS_SERVER_NAME` | [`crate::http::TlsOptions`] |
+    /// | `…_REPORT_TRAFFIC`, `…_CALLER` | [`Self::report_traffic`], [`Self::caller`] |
     ///
     /// These are the same as for the sidecar: `CALLBOARD_SIDECAR_DATACENTER`, `CALLBOARD_SIDECAR_CACHE_DIR`,
     /// `CALLBOARD_SIDECAR_NODE` and `CALLBOARD_SIDECAR_NODE_ADDRESS`. [`crate::Service::or_env`] reads those of the
@@ -69,6 +70,11 @@ impl ClientBuilder {
             (Ok(encrypted), Ok(verify)) => (encrypted == Some(true), verify != Some(false)),
             (Err(reason), _) | (_, Err(reason)) => return self.refuse(reason),
         };
+        match flag("REPORT_TRAFFIC") {
+            Ok(on) => self.report_traffic = self.report_traffic.or(on),
+            Err(reason) => return self.refuse(reason),
+        }
+        self.caller = self.caller.take().or_else(|| either("CALLER"));
         if self.servers.is_empty()
             && let Some(servers) = either("HTTP_ADDR")
         {

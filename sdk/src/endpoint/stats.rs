@@ -7,6 +7,8 @@
 
 use std::sync::atomic::{AtomicU16, AtomicU32, Ordering::Relaxed};
 
+use callboard_proto::api::traffic::EjectionCause;
+
 use super::load::EjectionMark;
 use super::load_table::{Cell, LoadTable};
 use super::tally::Tally;
@@ -272,6 +274,17 @@ impl EndpointStats {
     pub(crate) fn is_ejected_by_own_calls(&self) -> bool {
         let seen = self.load().mark();
         seen != EjectionMark::NONE && !seen.has(EjectionMark::BY_PEERS)
+    }
+
+    /// Returns why it was ejected, until a call to it succeeds again.
+    pub(crate) fn ejection_cause(&self) -> Option<EjectionCause> {
+        match self.load().mark() {
+            EjectionMark::NONE => None,
+            mark if mark.has(EjectionMark::BY_PEERS) => Some(EjectionCause::Peers),
+            mark if mark.has(EjectionMark::OUTLIER) => Some(EjectionCause::Outlier),
+            mark if mark.has(EjectionMark::SOFT) => Some(EjectionCause::Failures),
+            _ => Some(EjectionCause::Connect),
+        }
     }
 
     /// Shortens the next ejection by one level; called for each interval without an ejection.

@@ -16,6 +16,7 @@ use tracing::{debug, info, warn};
 
 use super::identity::Identity;
 use super::observed_state::ObservedState;
+use super::presence::PresenceId;
 use super::reconcile_plan::{Act, ActResult, ReconcilePlan};
 use super::service::Service;
 use super::state::{Phase, RegistrationState};
@@ -32,6 +33,7 @@ pub(super) struct Reconciler {
     state: Arc<RegistrationState>,
     plan: ReconcilePlan,
     observed: ObservedState,
+    presence: Option<PresenceId>,
     // A heartbeat that takes longer counts as missed.
     timeout: Duration,
     // The watch may show a state from before a server restart, so the next comparison must query the server.
@@ -48,10 +50,11 @@ impl Reconciler {
         state: Arc<RegistrationState>,
         plan: ReconcilePlan,
         observed: ObservedState,
+        presence: Option<PresenceId>,
     ) -> Self {
         let heartbeat = service.ttl.map_or(api.request_timeout, |ttl| ttl / 2);
         let timeout = api.request_timeout.min(heartbeat).max(Duration::from_millis(500));
-        Self { api, service, identity, state, plan, observed, timeout, query_server: false, renamed: false }
+        Self { api, service, identity, state, plan, observed, presence, timeout, query_server: false, renamed: false }
     }
 
     /// Keeps the registration correct until the token is cancelled, then deregisters.
@@ -62,6 +65,7 @@ impl Reconciler {
                     tokio::select! {
                         () = tokio::time::sleep_until(until) => {}
                         () = self.state.wake.notified() => self.status_changed().await,
+                        Some(()) = async { self.presence.as_mut()?.changed().await.ok() } => self.plan.news(),
                         () = self.observed.changed() => {
                             if self.observed_matches() == Some(false) {
                                 self.plan.doubt(Instant::now());
@@ -75,6 +79,7 @@ impl Reconciler {
             }
         }
         if self.state.is_handed_over() {
+            self.release_presence().await;
             self.state.standing.send_modify(|standing| standing.phase = Phase::Gone);
             return;
         }
@@ -122,10 +127,10 @@ impl Reconciler {
         }
         self.log(act, &result, again);
         self.update_standing(act, result, status);
-        // A registration carries the status without its output and figures; a heartbeat carries all of them.
+        // A registration carries the status without its output, figures and presence; a heartbeat carries all of them.
         if act == Act::Register
             && outcome == ActResult::Done
-            && (!self.state.status().1.is_empty() || self.state.has_reported_figures())
+            && (!self.state.status().1.is_empty() || self.state.has_reported_figures() || self.presence_id().is_some())
         {
             self.plan.news();
         }
@@ -218,9 +223,25 @@ impl Reconciler {
         true
     }
 
+    fn presence_id(&self) -> Option<u64> {
+        *self.presence.as_ref()?.borrow()
+    }
+
+    /// Lets the instance outlive this process, by a heartbeat that names no presence.
+    async fn release_presence(&mut self) {
+        // It stays open until the heartbeat is answered.
+        let Some(_open) = self.presence.take().filter(|id| id.borrow().is_some()) else { return };
+        let (status, output) = self.state.status();
+        if let Err(error) = self.send_heartbeat(status, output).await {
+            let (instance, error) = (self.state.instance(), chain(&error));
+            warn!(instance, error, "last heartbeat failed; the instance may be critical until its successor registers");
+        }
+    }
+
     async fn send_heartbeat(&self, status: CheckStatus, output: String) -> Result<ApiResponse, Error> {
         let check = self.service.check_id();
-        let target = self.api.agent_target(&format!("/v1/agent/check/update/{}", escape(&check)));
+        let presence = self.presence_id().map(|id| format!("?presence={id}")).unwrap_or_default();
+        let target = self.api.agent_target(&format!("/v1/agent/check/update/{}{presence}", escape(&check)));
         let mut update = CheckUpdate { status: status.as_str().to_owned(), output, figures: self.state.figures() };
         // A Consul agent refuses fields that it does not know.
         if update.figures.is_some() && !self.api.transport.is_callboard(self.timeout).await {

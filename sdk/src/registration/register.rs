@@ -10,6 +10,7 @@ use tokio_util::sync::CancellationToken;
 use super::heartbeat_thread::HeartbeatThread;
 use super::identity::Identity;
 use super::observed_state::{FindWatch, ObservedState};
+use super::presence::Presence;
 use super::reconcile::Reconciler;
 use super::reconcile_plan::{PlanSettings, ReconcilePlan};
 use super::registered::Registered;
@@ -31,6 +32,8 @@ pub(crate) struct RegistrationContext<'a> {
     /// Sends the heartbeats; the application's own runtime does if there is none. Then `api` must be used only there,
     /// since a connection lives on the runtime that opened it.
     pub(crate) thread: Option<&'a HeartbeatThread>,
+    /// None where connections do not end with the process.
+    pub(crate) presence: Option<&'a Presence>,
     /// Finds the client's watch of the registered service.
     pub(crate) find_watch: FindWatch,
     /// The node on which the instance is registered.
@@ -74,7 +77,17 @@ fn start(context: RegistrationContext<'_>, mut service: Service) -> Registered {
     let observed = ObservedState::new(context.find_watch, context.node, context.silence_max);
     let stuck_after = service.ttl.map(|ttl| service.stuck_after.unwrap_or(ttl));
     let plan = ReconcilePlan::new(settings, Instant::now());
-    let reconciler = Reconciler::new(context.api, service, identity, state.clone(), plan, observed).run(end.clone());
+    let presence = context.presence.filter(|_| service.ttl.is_some()).map(|presence| {
+        let (id, task) = presence.share(context.api.clone());
+        match (task, context.thread) {
+            (Some(task), Some(thread)) => thread.spawn(context.tasks, task),
+            (Some(task), None) => context.tasks.spawn(task),
+            (None, _) => {}
+        }
+        id
+    });
+    let reconciler =
+        Reconciler::new(context.api, service, identity, state.clone(), plan, observed, presence).run(end.clone());
     match context.thread {
         Some(thread) => {
             thread.spawn(context.tasks, reconciler);

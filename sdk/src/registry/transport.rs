@@ -343,7 +343,24 @@ impl Transport {
         timeout: Duration,
     ) -> Result<StreamedResponse, Error> {
         let (idempotency, kind) = (Idempotency::Unsafe, RequestKind::Other);
+        self.open_any(ApiRequest { method, target, body, idempotency, timeout, kind }).await
+    }
+
+    /// Opens a presence and returns it with its ID; none if the server offers none.
+    pub(crate) async fn open_presence(&self, timeout: Duration) -> Result<Option<(u64, StreamedResponse)>, Error> {
+        let (method, target, body) = (&Method::GET, "/v1/agent/presence", &Bytes::new());
+        let (idempotency, kind) = (Idempotency::Safe, RequestKind::ChangeStream);
         let request = ApiRequest { method, target, body, idempotency, timeout, kind };
+        let response = self.open_any(request).await?;
+        if response.status.is_server_error() {
+            return response.whole().await?.success(&request.doing()).map(|_| None);
+        }
+        let id = response.headers.get("x-callboard-presence").and_then(|id| id.to_str().ok()?.parse().ok());
+        Ok(id.map(|id| (id, response)))
+    }
+
+    async fn open_any(&self, request: ApiRequest<'_>) -> Result<StreamedResponse, Error> {
+        let timeout = request.timeout;
         self.servers.refresh(false).await;
         let mut last = Error::Closed;
         for server in self.servers.order(false) {

@@ -52,8 +52,8 @@ pub(super) struct StreamedChange {
 pub(super) struct ChangeStream {
     lines: LineStream,
     meta: ReadMeta,
-    /// All rows, if they are kept for the cache file.
-    rows: Option<BTreeMap<Identity, ServiceEntry>>,
+    /// All rows as JSON, if they are kept for the cache file.
+    rows: Option<BTreeMap<Identity, Bytes>>,
 }
 
 impl ChangeStream {
@@ -81,12 +81,14 @@ impl ChangeStream {
             }
             change.add(&line);
             if let Some(rows) = &mut self.rows {
-                keep(rows, line);
+                keep(rows, line, doing)?;
             }
         }
         change.meta = self.meta;
         if let Some(rows) = self.rows.as_ref().filter(|_| change.is_whole || !change.is_empty()) {
-            change.body = Some(encode(doing, &rows.values().collect::<Vec<_>>())?);
+            let separated = rows.values().flat_map(|row| [&b","[..], row]).skip(1);
+            let parts: Vec<&[u8]> = [&b"["[..]].into_iter().chain(separated).chain([&b"]"[..]]).collect();
+            change.body = Some(parts.concat().into());
         }
         Ok(Some(change))
     }
@@ -118,7 +120,7 @@ impl StreamedChange {
     }
 }
 
-fn keep(rows: &mut BTreeMap<Identity, ServiceEntry>, line: Line) {
+fn keep(rows: &mut BTreeMap<Identity, Bytes>, line: Line, doing: &str) -> Result<(), Error> {
     if line.all.is_some() {
         rows.clear();
     }
@@ -126,8 +128,9 @@ fn keep(rows: &mut BTreeMap<Identity, ServiceEntry>, line: Line) {
         rows.remove(identity);
     }
     for row in line.all.into_iter().flatten().chain(line.set) {
-        rows.insert((row.node.node.to_string(), row.service.id.to_string()), row);
+        rows.insert((row.node.node.to_string(), row.service.id.to_string()), encode(doing, &row)?);
     }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -1,0 +1,72 @@
+//! The presence of a process: one open request to a control node, for all its registrations.
+//!
+//! Heartbeats name it, and when it ends with the process, the registry does not wait for their TTLs. A process that lives
+//! has a moment to say so, by a heartbeat that does not name the presence that ended.
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep_until, timeout};
+use tracing::debug;
+
+use crate::error::chain;
+use crate::registry::Api;
+
+/// A control node sends a line every ten seconds.
+const SILENCE_MAX: Duration = Duration::from_secs(25);
+/// The least time between two requests for a presence, and that after a refusal.
+const RETRY: Duration = Duration::from_secs(1);
+const RETRY_REFUSED: Duration = Duration::from_secs(60);
+
+/// The ID of the presence that is open.
+pub(super) type PresenceId = watch::Receiver<Option<u64>>;
+
+/// The presence of a client, held while it has registrations.
+#[derive(Default)]
+pub(crate) struct Presence(Mutex<Weak<watch::Sender<Option<u64>>>>);
+
+impl Presence {
+    /// Returns the ID for one more registration, and for the first one the task that holds the presence.
+    pub(super) fn share(&self, api: Arc<Api>) -> (PresenceId, Option<impl Future<Output = ()> + use<>>) {
+        let mut running = self.0.lock();
+        if let Some(sender) = running.upgrade() {
+            let id = sender.subscribe();
+            // Without another receiver, the task may be ending.
+            if sender.receiver_count() > 1 {
+                return (id, None);
+            }
+        }
+        let (sender, id) = watch::channel(None);
+        let sender = Arc::new(sender);
+        *running = Arc::downgrade(&sender);
+        let task = async move {
+            tokio::select! {
+                () = sender.closed() => {}
+                () = Box::pin(hold(&api, &sender)) => {}
+            }
+        };
+        (id, Some(task))
+    }
+}
+
+/// Opens a presence, and another one whenever it ends.
+async fn hold(api: &Api, id: &watch::Sender<Option<u64>>) {
+    // A silent connection stays open: when the network returns, its end could arrive before the next heartbeat.
+    let mut _silent = None;
+    loop {
+        let mut next = Instant::now() + RETRY.mul_f64(1.0 + fastrand::f64());
+        match api.transport.open_presence(api.request_timeout).await {
+            Ok(Some((opened, mut response))) => {
+                id.send_replace(Some(opened));
+                while let Ok(Ok(Some(_))) = timeout(SILENCE_MAX, response.piece()).await {}
+                id.send_replace(None);
+                _silent = Some(response);
+            }
+            Ok(None) => next += RETRY_REFUSED,
+            Err(error) => debug!(error = chain(&error), "could not open a presence; retrying"),
+        }
+        sleep_until(next).await;
+    }
+}
