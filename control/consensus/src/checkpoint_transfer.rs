@@ -7,6 +7,7 @@ use bytes::Bytes;
 use crate::checkpoint::{Checkpoint, Incoming, Snapshot};
 use crate::codec::encode;
 use crate::error::Error;
+use crate::folder::unblock;
 use crate::state::Engine;
 use crate::types::Vote;
 
@@ -46,11 +47,7 @@ impl CheckpointReader {
             piece.truncate(n);
             io::Result::Ok(piece)
         };
-        let piece = if self.checkpoint.in_memory() {
-            read()?
-        } else {
-            tokio::task::spawn_blocking(read).await.map_err(io::Error::other)??
-        };
+        let piece = unblock(self.checkpoint.folder(), read).await??;
         if piece.is_empty() {
             return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the checkpoint is shorter than its length"));
         }
@@ -76,12 +73,9 @@ impl CheckpointReceiver {
     /// # Errors
     /// When they cannot be stored or exceed the announced length.
     pub async fn write(mut self, bytes: Bytes) -> Result<Self, Error> {
-        if self.incoming.in_memory() {
-            self.incoming.write(&bytes).map_err(Error::ReceiveCheckpoint)?;
-            return Ok(self);
-        }
+        let folder = self.incoming.folder();
         let write = move || self.incoming.write(&bytes).map(|()| self);
-        blocking(write).await
+        unblock(folder, write).await.flatten().map_err(Error::ReceiveCheckpoint)
     }
 
     /// Verifies the received bytes, replaces the state with them, and returns the answer for the leader.
@@ -90,19 +84,9 @@ impl CheckpointReceiver {
     /// When bytes are missing or damaged; the old state is then kept. When the engine has stopped.
     pub async fn finish(self) -> Result<Vec<u8>, Error> {
         let Self { engine, vote, incoming } = self;
-        let (meta, snapshot, _guard) = if incoming.in_memory() {
-            incoming.finish().map_err(Error::ReceiveCheckpoint)?
-        } else {
-            blocking(move || incoming.finish()).await?
-        };
+        let verified = unblock(incoming.folder(), move || incoming.finish()).await;
+        let (meta, snapshot, _guard) = verified.flatten().map_err(Error::ReceiveCheckpoint)?;
         let installed = engine.install_full_snapshot(vote, Snapshot { meta, snapshot }).await;
         encode(&installed.map_err(|fatal| Error::Fatal { reason: fatal.to_string() })?)
     }
-}
-
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> Result<T, Error> {
-    tokio::task::spawn_blocking(work)
-        .await
-        .unwrap_or_else(|error| Err(io::Error::other(error)))
-        .map_err(Error::ReceiveCheckpoint)
 }

@@ -6,11 +6,13 @@ use std::ffi::OsStr;
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use crate::error::Error;
+use crate::folder::{Folder, SystemFolder};
 
-/// The name of the log file.
-const LOG: &str = "log.redb";
+/// The file that every folder with a log has.
+pub(crate) const LOG: &str = "log.redb";
 /// The beginning of the names of checkpoints.
 pub(crate) const CHECKPOINT_PREFIX: &str = "state-";
 
@@ -42,6 +44,12 @@ impl DataDir {
         Ok(Self { path: path.to_owned(), _lock: lock })
     }
 
+    /// Locks a folder in which a node has run.
+    pub(crate) fn open_existing(path: &Path) -> Result<Self, Error> {
+        fs::metadata(path.join("lock")).map_err(|source| Error::DataDir { path: path.to_owned(), source })?;
+        Self::open(path)
+    }
+
     /// Whether the folder contains a log.
     pub(crate) fn has_log(path: &Path) -> bool {
         path.join(LOG).exists()
@@ -49,6 +57,11 @@ impl DataDir {
 
     /// Deletes the log and the checkpoints.
     pub(crate) fn delete_log(&self) -> io::Result<()> {
+        // First, so that the rest does not count as a log if this is interrupted.
+        if Self::has_log(&self.path) {
+            fs::remove_file(self.path.join(LOG))?;
+            sync_dir(&self.path)?;
+        }
         for entry in fs::read_dir(&self.path)? {
             let entry = entry?;
             if is_of_log(&entry.file_name()) {
@@ -79,19 +92,28 @@ impl DataDir {
         Ok(aside)
     }
 
-    /// The log file.
-    pub(crate) fn log_path(&self) -> PathBuf {
-        self.path.join(LOG)
+    pub(crate) fn path(&self) -> PathBuf {
+        self.path.clone()
+    }
+
+    /// Access to its files.
+    pub(crate) fn folder(&self) -> Arc<dyn Folder> {
+        Arc::new(SystemFolder(self.path()))
     }
 }
 
-/// Whether a file is the log or a checkpoint.
+/// Whether a file belongs to a log of the present format. The text logs of an operator may begin alike.
+pub(crate) fn is_log_file(name: &str) -> bool {
+    name.starts_with("log-") && [".wal", ".meta", ".wal.damaged", "-redb.new"].iter().any(|end| name.ends_with(end))
+}
+
+/// Whether a file belongs to the log or is a checkpoint.
 fn is_of_log(name: &OsStr) -> bool {
-    name == LOG || name.to_str().is_some_and(|name| name.starts_with(CHECKPOINT_PREFIX))
+    name == LOG || name.to_str().is_some_and(|name| is_log_file(name) || name.starts_with(CHECKPOINT_PREFIX))
 }
 
 /// Makes the file names in a folder durable: without it a renamed file may be missing after a power failure.
-pub(crate) fn sync_dir(path: &Path) -> io::Result<()> {
+fn sync_dir(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()
 }
 

@@ -26,19 +26,35 @@ pub enum Error {
         #[source]
         source: io::Error,
     },
-    /// The log file cannot be opened or read. It was not changed.
-    #[error("log file {path} cannot be read")]
+    /// The log cannot be opened, read or converted. No entry was lost.
+    #[error("the log in {path} cannot be opened")]
     ReadLog {
-        /// The file.
+        /// The folder.
         path: PathBuf,
         /// The reason.
         #[source]
         source: io::Error,
     },
-    /// The log is intact, but the state refuses an entry. Most likely a newer release wrote it. Nothing was changed.
-    #[error("log file {path} is intact but cannot be applied")]
-    ApplyLog {
+    /// Entries are damaged or missing, and there is no other voter that could send them again. None was removed.
+    #[error(
+        "log file {path} is damaged at byte {offset}, and no other server has the entries after {intact}; restore a \
+         snapshot into an empty data folder, or give those entries up with `callboard data-dir truncate`"
+    )]
+    LogDamaged {
         /// The file.
+        path: PathBuf,
+        /// Where the first damaged record begins.
+        offset: u64,
+        /// The last entry before the damage.
+        intact: u64,
+    },
+    /// This node cannot become leader until its damaged log has been repaired. Nothing changed.
+    #[error("this node is repairing its log")]
+    Repairing,
+    /// The log is intact, but the state refuses an entry. Most likely a newer release wrote it. Nothing was changed.
+    #[error("the log in {path} is intact but cannot be applied")]
+    ApplyLog {
+        /// The folder.
         path: PathBuf,
         /// The state's reason.
         #[source]

@@ -5,12 +5,17 @@
 //!
 //! | Module | Responsible for |
 //! | --- | --- |
-//! | [`raft`] | the handle: propose, read barrier, membership, shutdown |
+//! | [`raft`] | the handle: propose, read barrier, shutdown |
+//! | `membership` | adds, promotes and removes members |
 //! | [`machine`] | the interface of the state that entries are applied to |
 //! | `state` | applies committed entries, restores and checkpoints the machine |
-//! | `log` | entries, vote and committed position: the newest in memory, all of them in one redb file written by one thread |
+//! | `log` | entries, vote and committed position: the newest in memory, all of them in append-only files written by one thread |
 //! | `checkpoint` | checkpoint files: format, checksum, retention, which one a restart loads |
 //! | `data_dir` | the lock of the data folder and the file names in it |
+//! | [`folder`] | access to files, which a simulation replaces |
+//! | [`offline`] | converts or truncates the log of a stopped node |
+//! | `abstention` | when a restarted or damaged node must not vote |
+//! | `timers` | heartbeats and election timeouts, only while they are needed |
 //! | `recover` | new members for a cluster that lost its majority |
 //! | `observer` | a node that keeps no log |
 //! | `published_status` | what others read of the status |
@@ -20,16 +25,22 @@
 //!
 //! It is a package of its own because instantiating openraft takes about a minute of compile time.
 
+mod abstention;
+#[cfg(feature = "bugs")]
+pub mod bugs;
 mod checkpoint;
 mod checkpoint_transfer;
 mod codec;
 mod data_dir;
 mod error;
+pub mod folder;
 mod log;
 pub mod machine;
 mod maintenance;
+mod membership;
 mod network;
 mod observer;
+pub mod offline;
 mod options;
 mod published_status;
 mod quorum;
@@ -38,6 +49,7 @@ mod recover;
 mod start;
 mod state;
 mod status;
+mod timers;
 pub mod transport;
 mod types;
 

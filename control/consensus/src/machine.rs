@@ -43,3 +43,20 @@ pub trait Machine: Send + Sync + 'static {
     /// When the bytes cannot be read or decoded; the old state is then unchanged.
     fn restore(&mut self, from: &mut dyn Read) -> io::Result<()>;
 }
+
+/// A state without content.
+pub(crate) struct Nothing;
+
+impl Machine for Nothing {
+    fn apply(&mut self, entries: &[Committed<'_>]) -> io::Result<Vec<Vec<u8>>> {
+        Ok(vec![Vec::new(); entries.len()])
+    }
+
+    fn checkpoint(&self) -> CheckpointWriter {
+        Box::new(|_| Ok(()))
+    }
+
+    fn restore(&mut self, _from: &mut dyn Read) -> io::Result<()> {
+        Ok(())
+    }
+}

@@ -25,11 +25,19 @@ use crate::types::{Types, Vote};
 /// Creates a client for each peer.
 pub(crate) struct Network {
     pub(crate) transport: Option<Arc<dyn Transport>>,
+    /// How long a follower may take to store entries. The engine's limit is less than a heartbeat interval, which a busy
+    /// disk exceeds.
+    pub(crate) append_max: Duration,
 }
 
 impl Network {
     fn client(&self, id: u64, node: &BasicNode, append: Rpc) -> Client {
-        Client { to: Peer { id, address: node.addr.clone() }, append, transport: self.transport.clone() }
+        Client {
+            to: Peer { id, address: node.addr.clone() },
+            append,
+            append_max: self.append_max,
+            transport: self.transport.clone(),
+        }
     }
 }
 
@@ -50,6 +58,7 @@ pub(crate) struct Client {
     to: Peer,
     /// The kind that appends are sent as: the engine's heartbeats are empty appends.
     append: Rpc,
+    append_max: Duration,
     transport: Option<Arc<dyn Transport>>,
 }
 
@@ -84,7 +93,15 @@ impl RaftNetworkV2<Types> for Client {
         rpc: AppendEntriesRequest<Types>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
-        self.call(self.append, &rpc, option.soft_ttl()).await
+        let within = if self.append == Rpc::Append { self.append_max } else { option.soft_ttl() };
+        #[cfg(feature = "bugs")]
+        if crate::bugs::Bug::OverlappingChanges.is_on()
+            && !rpc.entries.is_empty()
+            && rpc.entries.iter().all(|entry| matches!(entry.payload, openraft::EntryPayload::Membership(_)))
+        {
+            return Ok(self.call(self.append, &rpc, option.soft_ttl()).await.unwrap_or(AppendEntriesResponse::Success));
+        }
+        self.call(self.append, &rpc, within).await
     }
 
     async fn vote(

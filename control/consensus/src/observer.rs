@@ -5,14 +5,12 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use openraft::Config;
-
 use crate::data_dir::DataDir;
 use crate::error::Error;
-use crate::machine::{CheckpointWriter, Committed, Machine};
+use crate::machine::{Machine, Nothing};
 use crate::options::{Bootstrap, Options};
 use crate::raft::Raft;
-use crate::start::{Part, config, open_folder, open_memory, replay, run};
+use crate::start::{Part, config, open, open_memory, replay, run};
 use crate::status::{Peer, Role, Status};
 
 impl Raft {
@@ -27,10 +25,8 @@ impl Raft {
         let mut dir = None;
         if let Some(path) = options.data_dir.take() {
             if DataDir::has_log(&path) {
-                let earlier = Options { node_id: None, ..options.clone() };
-                let open = move || open_folder(path, &earlier, Box::new(machine));
-                let opened = tokio::task::spawn_blocking(open).await;
-                let mut opened = opened.map_err(|error| Error::Fatal { reason: error.to_string() })??;
+                let earlier = Options { node_id: None, data_dir: Some(path), ..options.clone() };
+                let mut opened = open(Arc::new(earlier), Box::new(machine)).await?;
                 let replayed = replay(&opened.log, &mut opened.state, opened.dir.as_ref()).await;
                 opened.log.close().await;
                 replayed?;
@@ -42,7 +38,7 @@ impl Raft {
                 dir = Some(DataDir::open(&path)?);
             }
         }
-        let config = Config { enable_tick: false, ..config(&options)? };
+        let config = config(&options)?;
         let options = Arc::new(options);
         let mut opened = open_memory(&options, Box::new(Nothing));
         opened.dir = dir;
@@ -84,22 +80,5 @@ impl Raft {
             (None, true) => Ok(()),
             (Some(dir), true) => dir.delete_log(),
         }
-    }
-}
-
-/// A state without content: no entry arrives here.
-struct Nothing;
-
-impl Machine for Nothing {
-    fn apply(&mut self, entries: &[Committed<'_>]) -> std::io::Result<Vec<Vec<u8>>> {
-        Ok(vec![Vec::new(); entries.len()])
-    }
-
-    fn checkpoint(&self) -> CheckpointWriter {
-        Box::new(|_| Ok(()))
-    }
-
-    fn restore(&mut self, _from: &mut dyn std::io::Read) -> std::io::Result<()> {
-        Ok(())
     }
 }

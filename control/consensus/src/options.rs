@@ -3,8 +3,10 @@
 //! Plain values, built by the control node's server from its configuration.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
+use crate::folder::Folder;
 use crate::status::Peer;
 
 /// What to do when the data folder holds no log yet.
@@ -24,6 +26,11 @@ pub struct Options {
     /// The folder of the log and the checkpoints. `None` keeps everything in memory, where it is lost when the process
     /// ends.
     pub data_dir: Option<PathBuf>,
+    /// Files in place of those in `data_dir`, for a simulation.
+    pub folder: Option<Arc<dyn Folder>>,
+    /// The length from which the log continues in a new file. Space is freed by whole files, and deleting one of 8 MiB
+    /// delays a write by a few milliseconds.
+    pub segment_bytes: u64,
     /// This node's identity. `None` uses the one stored in the data folder, or generates a random one and stores it. A
     /// given identity that differs from the stored one is refused.
     pub node_id: Option<u64>,
@@ -34,7 +41,7 @@ pub struct Options {
     /// Number of log entries after which a checkpoint is due. 8192 entries replay in well under 100 ms at a restart
     /// (about 5 µs each). See [`Options::checkpoint_due`] for the effect of a large state.
     pub checkpoint_every: u64,
-    /// Interval of the leader's heartbeats.
+    /// Interval of the leader's heartbeats: five per lease. They are most of what an idle cluster costs.
     pub heartbeat: Duration,
     /// The shortest time without a heartbeat after which a follower calls an election. Failover takes two to three
     /// times this: 0.8 s with the default on a local network.
@@ -59,19 +66,21 @@ impl Default for Options {
     fn default() -> Self {
         Self {
             data_dir: None,
+            folder: None,
+            segment_bytes: 8 << 20,
             node_id: None,
             address: String::new(),
             bootstrap: Bootstrap::Alone,
             checkpoint_every: 8192,
-            heartbeat: Duration::from_millis(50),
+            heartbeat: Duration::from_millis(100),
             election_min: Duration::from_millis(250),
             election_max: Duration::from_millis(500),
             entry_max: 4 << 20,
             proposals_max: 16_384,
             proposal_bytes_max: 64 << 20,
             settle_max: Duration::from_secs(1),
-            tail_entries_max: 16_384,
-            tail_bytes_max: 32 << 20,
+            tail_entries_max: 2048,
+            tail_bytes_max: 2 << 20,
         }
     }
 }

@@ -7,10 +7,17 @@ use crate::status::{Leadership, Role, Status};
 /// What others read of the status of a node.
 pub(crate) struct PublishedStatus {
     pub(crate) status: watch::Sender<Status>,
+    /// The same value, but the progress of the log wakes no receiver.
+    pub(crate) changes: watch::Sender<Status>,
     pub(crate) leadership: watch::Sender<Leadership>,
 }
 
 impl PublishedStatus {
+    pub(crate) fn new(first: Status) -> Self {
+        let (leadership, changes) = (watch::Sender::new(first.leadership()), watch::Sender::new(first.clone()));
+        Self { status: watch::Sender::new(first), changes, leadership }
+    }
+
     /// Publishes what has changed.
     pub(crate) fn publish(&self, status: Status) {
         let leadership = status.leadership();
@@ -18,6 +25,15 @@ impl PublishedStatus {
         self.leadership.send_if_modified(|known| {
             let changed = *known != leadership;
             *known = leadership;
+            changed
+        });
+        self.changes.send_if_modified(|known| {
+            (known.last_log, known.committed, known.applied) = (status.last_log, status.committed, status.applied);
+            known.matched.clone_from(&status.matched);
+            let changed = *known != status;
+            if changed {
+                known.clone_from(&status);
+            }
             changed
         });
         self.status.send_if_modified(|known| {

@@ -1,9 +1,9 @@
-//! The handle to the replicated log on this node: propose, read barrier, membership, messages from other nodes.
+//! The handle to the replicated log on this node: propose, read barrier, messages from other nodes.
 //!
 //! It translates between bytes and the engine, and limits how many proposals may wait. Cheap to clone; used by the
 //! control node's cluster module.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -13,18 +13,20 @@ use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::{ClientWriteError, ForwardReason, ForwardToLeader, LinearizableReadError, RaftError};
 use openraft::impls::ProgressResponder;
 use openraft::impls::leader_id_adv::LeaderId;
-use openraft::raft::ClientWriteResponse;
-use openraft::{BasicNode, ChangeMembers, LinearizerOption, ReadPolicy};
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, ClientWriteResponse, VoteRequest, VoteResponse};
+use openraft::{BasicNode, LinearizerOption, ReadPolicy};
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, oneshot, watch};
 use tokio::time::Instant;
-use tracing::{error, warn};
+use tracing::{error, info, warn};
 
+use crate::abstention::Abstention;
 use crate::checkpoint::CheckpointStore;
 use crate::checkpoint_transfer::CheckpointReceiver;
 use crate::codec::{decode, encode};
 use crate::data_dir::DataDir;
 use crate::error::Error;
+use crate::folder::unblock;
 use crate::log::LogStore;
 use crate::maintenance::Checkpointer;
 use crate::options::Options;
@@ -32,11 +34,12 @@ use crate::published_status::PublishedStatus;
 use crate::quorum::leads_others;
 use crate::state::Engine;
 use crate::status::{Follower, Leadership, Peer, Role, Status};
+use crate::timers::QuietUntil;
 use crate::transport::Rpc;
 use crate::types::{Data, Types, Vote};
 
 /// The interval at which a proposal is retried while a new leader is not ready yet.
-const SETTLE_STEP: Duration = Duration::from_millis(20);
+pub(crate) const SETTLE_STEP: Duration = Duration::from_millis(20);
 
 /// The unit in which bytes of waiting proposals are counted.
 pub(crate) const BYTES_UNIT: usize = 1024;
@@ -72,6 +75,11 @@ pub(crate) struct Shared {
     pub(crate) checkpoints: Arc<CheckpointStore>,
     pub(crate) options: Arc<Options>,
     pub(crate) status: watch::Receiver<Status>,
+    pub(crate) changes: watch::Receiver<Status>,
+    pub(crate) abstention: Abstention,
+    /// Locked during a change of the members.
+    pub(crate) changing: tokio::sync::Mutex<()>,
+    pub(crate) quiet: QuietUntil,
     pub(crate) leadership: watch::Receiver<Leadership>,
     pub(crate) proposals: Semaphore,
     /// In units of [`BYTES_UNIT`].
@@ -228,6 +236,20 @@ impl Raft {
         self.shared.status.clone()
     }
 
+    /// As [`Self::subscribe`], but writes do not wake the receiver: `last_log`, `committed`, `applied` and `matched` can
+    /// be read from it and must not be waited for.
+    #[must_use]
+    pub fn subscribe_changes(&self) -> watch::Receiver<Status> {
+        self.shared.changes.clone()
+    }
+
+    /// Whether the log was damaged and may lack entries that this node acknowledged. The node neither votes nor leads
+    /// until a leader has sent them again.
+    #[must_use]
+    pub fn is_repairing(&self) -> bool {
+        self.shared.abstention.is_repairing()
+    }
+
     /// Subscribes to changes of the leader only.
     #[must_use]
     pub fn subscribe_leadership(&self) -> watch::Receiver<Leadership> {
@@ -275,52 +297,6 @@ impl Raft {
         }
     }
 
-    /// Adds a node: as a learner until it has caught up, then as a voter. Call on the leader.
-    ///
-    /// # Errors
-    /// When this node does not lead, or another change is under way. The node may then remain a learner.
-    pub async fn add_voter(&self, peer: Peer) -> Result<(), Error> {
-        self.add_learner(peer.clone()).await?;
-        self.change(ChangeMembers::AddVoterIds(BTreeSet::from([peer.id]))).await
-    }
-
-    /// Adds a node as a learner, and returns when it has nearly caught up. Call on the leader.
-    ///
-    /// # Errors
-    /// When this node does not lead, or another change is under way.
-    pub async fn add_learner(&self, peer: Peer) -> Result<(), Error> {
-        let node = BasicNode::new(&peer.address);
-        let added = self.shared.engine.add_learner(peer.id, node, true).await;
-        added.map(|_| ()).map_err(|error| self.refused(error))
-    }
-
-    /// Adds a node as a learner, and returns without waiting for it. Call on the leader.
-    ///
-    /// # Errors
-    /// When this node does not lead, or another change is under way.
-    pub async fn admit(&self, peer: Peer) -> Result<(), Error> {
-        let node = BasicNode::new(&peer.address);
-        let added = self.shared.engine.add_learner(peer.id, node, false).await;
-        added.map(|_| ()).map_err(|error| self.refused(error))
-    }
-
-    /// Makes a learner a voter. Call on the leader, when the learner has caught up.
-    ///
-    /// # Errors
-    /// When this node does not lead, another change is under way, or the node was never admitted.
-    pub async fn promote(&self, id: u64) -> Result<(), Error> {
-        self.change(ChangeMembers::AddVoterIds(BTreeSet::from([id]))).await
-    }
-
-    /// Changes the address of a member. Call on the leader.
-    ///
-    /// # Errors
-    /// When this node does not lead, or another change is under way.
-    pub async fn readdress(&self, peer: Peer) -> Result<(), Error> {
-        let nodes = nodes(std::slice::from_ref(&peer));
-        self.change(ChangeMembers::SetNodes(nodes)).await
-    }
-
     /// Starts a cluster with these voters, this node among them. Call on one of them, once, and only when all of them
     /// have agreed on the list: two lists would make two clusters.
     ///
@@ -332,25 +308,6 @@ impl Raft {
             Err(RaftError::APIError(error)) => Err(Error::Membership { reason: error.to_string() }),
             Err(RaftError::Fatal(fatal)) => Err(self.stopped(&fatal)),
         }
-    }
-
-    /// Removes a node. A leader may remove itself; it then steps down. Call on the leader.
-    ///
-    /// # Errors
-    /// When this node does not lead, another change is under way, or no voter would remain.
-    pub async fn remove(&self, id: u64) -> Result<(), Error> {
-        let ids = BTreeSet::from([id]);
-        let engine = &self.shared.engine;
-        let is_voter = engine
-            .with_raft_state(move |state| state.membership_state.effective().voter_ids().any(|voter| voter == id))
-            .await;
-        let is_voter = is_voter.map_err(|fatal| self.stopped(&fatal))?;
-        self.change(if is_voter { ChangeMembers::RemoveVoters(ids) } else { ChangeMembers::RemoveNodes(ids) }).await
-    }
-
-    async fn change(&self, change: ChangeMembers<u64, BasicNode>) -> Result<(), Error> {
-        let changed = self.shared.engine.change_membership(change, false).await;
-        changed.map(|_| ()).map_err(|error| self.refused(error))
     }
 
     /// Asks a voter to take over leadership. Returns immediately; subscribe to the status to see the change.
@@ -368,17 +325,42 @@ impl Raft {
     pub async fn answer(&self, rpc: Rpc, body: &[u8]) -> Result<Vec<u8>, Error> {
         let engine = &self.shared.engine;
         match rpc {
-            Rpc::Append | Rpc::Heartbeat => {
-                let answer = engine.append_entries(decode(body)?).await;
-                encode(&answer.map_err(|error| self.failed(error))?)
-            }
-            Rpc::Vote => encode(&engine.vote(decode(body)?).await.map_err(|error| self.failed(error))?),
-            Rpc::PreVote => encode(&engine.pre_vote(decode(body)?).await.map_err(|error| self.failed(error))?),
+            Rpc::Append | Rpc::Heartbeat => encode(&self.append(decode(body)?).await?),
+            Rpc::Vote | Rpc::PreVote => encode(&self.vote(rpc, decode(body)?).await?),
+            Rpc::TransferLeader if self.is_repairing() => Err(Error::Repairing),
             Rpc::TransferLeader => {
+                // The lease is given up, so the election timeout counts from now on.
+                self.shared.quiet.extend(Duration::ZERO);
                 let answer = engine.handle_transfer_leader(decode(body)?).await;
                 encode(&answer.map_err(|fatal| self.stopped(&fatal))?)
             }
         }
+    }
+
+    async fn append(&self, request: AppendEntriesRequest<Types>) -> Result<AppendEntriesResponse<Types>, Error> {
+        let Shared { engine, abstention, quiet, log, .. } = &*self.shared;
+        let repairs = abstention.is_repaired_by(&request);
+        let answer = engine.append_entries(request).await.map_err(|error| self.failed(error))?;
+        if !matches!(answer, AppendEntriesResponse::HigherVote(_)) {
+            quiet.extend(self.lease());
+        }
+        if repairs && answer.is_success() {
+            log.repaired(true).await.map_err(|error| Error::Fatal { reason: error.to_string() })?;
+            if abstention.end_repair() {
+                engine.runtime_config().elect(true);
+                info!("the log has been repaired; this server votes again");
+            }
+        }
+        Ok(answer)
+    }
+
+    async fn vote(&self, rpc: Rpc, request: VoteRequest<Types>) -> Result<VoteResponse<Types>, Error> {
+        let Shared { engine, abstention, log, .. } = &*self.shared;
+        if !abstention.may_vote(request.leadership_transfer) {
+            return Ok(VoteResponse::new(log.vote().unwrap_or(Vote::new(0, self.node_id())), log.last(), false));
+        }
+        let answer = if rpc == Rpc::Vote { engine.vote(request).await } else { engine.pre_vote(request).await };
+        answer.map_err(|error| self.failed(error))
     }
 
     /// Starts to receive a checkpoint of `total` bytes that another node's [`crate::Transport::send_checkpoint`]
@@ -401,7 +383,7 @@ impl Raft {
         }
         let checkpoints = Arc::clone(&self.shared.checkpoints);
         // Waits for a checkpoint that is being written.
-        let _ = tokio::task::spawn_blocking(move || checkpoints.close()).await;
+        let _ = unblock(checkpoints.folder(), move || checkpoints.close()).await;
         self.shared.log.close().await;
         let mut dir = self.shared.dir.lock();
         if let Some(dir) = dir.take()
@@ -425,7 +407,7 @@ impl Raft {
         self.shared.outdated.store(true, Ordering::Relaxed);
     }
 
-    fn refused(&self, error: RaftError<Types, ClientWriteError<Types>>) -> Error {
+    pub(crate) fn refused(&self, error: RaftError<Types, ClientWriteError<Types>>) -> Error {
         match error {
             RaftError::Fatal(fatal) => self.stopped(&fatal),
             RaftError::APIError(ClientWriteError::ForwardToLeader(to)) => not_leader(to),
@@ -441,7 +423,7 @@ impl Raft {
         }
     }
 
-    fn stopped(&self, fatal: &openraft::errors::Fatal<Types>) -> Error {
+    pub(crate) fn stopped(&self, fatal: &openraft::errors::Fatal<Types>) -> Error {
         Error::Fatal { reason: fatal.to_string() }
     }
 }

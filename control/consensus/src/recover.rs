@@ -13,7 +13,7 @@ use crate::error::Error;
 use crate::machine::Machine;
 use crate::options::Options;
 use crate::raft::{Raft, nodes};
-use crate::start::{Opened, open_folder, replay_to};
+use crate::start::{Opened, open, replay_to};
 use crate::status::Peer;
 use crate::types::Membership;
 
@@ -30,12 +30,10 @@ impl Raft {
         machine: impl Machine,
         choose: impl FnOnce(u64, &[Peer]) -> Result<Vec<Peer>, String> + Send,
     ) -> Result<Vec<Peer>, Error> {
-        let refused = |reason: &str| Error::Recovery { reason: reason.to_owned() };
-        let path = options.data_dir.clone().ok_or_else(|| refused("there is no data folder"))?;
-        let options = Arc::new(options);
-        let open = move || open_folder(path, &options, Box::new(machine));
-        let opened =
-            tokio::task::spawn_blocking(open).await.map_err(|error| Error::Fatal { reason: error.to_string() })??;
+        if options.data_dir.is_none() {
+            return Err(Error::Recovery { reason: "there is no data folder".to_owned() });
+        }
+        let opened = open(Arc::new(options), Box::new(machine)).await?;
         let log = opened.log.clone();
         let recovered = rewrite(opened, choose).await;
         log.close().await;
@@ -62,5 +60,6 @@ async fn rewrite(
     builder.build_snapshot().await.map_err(Error::WriteCheckpoint)?;
     log.save_committed(Some(last)).await.map_err(Error::WriteCheckpoint)?;
     log.purge(last).await.map_err(Error::WriteCheckpoint)?;
+    log.repaired(voters.iter().any(|voter| voter.id != node_id)).await.map_err(Error::WriteCheckpoint)?;
     Ok(voters)
 }

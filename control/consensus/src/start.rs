@@ -3,7 +3,6 @@
 //! Each step may fail with an error that names the file concerned, before anything was changed.
 
 use std::io;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
@@ -12,14 +11,17 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{InitializeError, RaftError};
 use openraft::{Config, LogIdOptionExt, SnapshotPolicy};
 use parking_lot::Mutex;
-use tokio::sync::{Semaphore, oneshot, watch};
+use tokio::sync::{Semaphore, oneshot};
+use tokio::time::Instant;
 use tracing::{info, warn};
 
+use crate::abstention::Abstention;
 use crate::checkpoint::CheckpointStore;
-use crate::data_dir::{DataDir, sync_dir};
+use crate::data_dir::DataDir;
 use crate::error::Error;
-use crate::log::cache::{Limit, LogCache, UNLIMITED};
-use crate::log::{Disk, LogStore};
+use crate::folder::{Folder, SystemFolder, unblock};
+use crate::log::cache::Limit;
+use crate::log::{Inspected, LogStore, Loss};
 use crate::machine::Machine;
 use crate::maintenance::{Checkpointer, Maintenance};
 use crate::network::Network;
@@ -28,6 +30,7 @@ use crate::published_status::PublishedStatus;
 use crate::raft::{BYTES_UNIT, Raft, Shared, nodes};
 use crate::state::{Applied, Engine, State};
 use crate::status::{Peer, Status};
+use crate::timers::{self, QuietUntil};
 use crate::transport::Transport;
 use crate::types::Meta;
 
@@ -71,14 +74,7 @@ async fn start(
 ) -> Result<Raft, Error> {
     let config = Arc::new(config(&options)?);
     let options = Arc::new(options);
-    let opened = match options.data_dir.clone() {
-        None => open_memory(&options, machine),
-        Some(path) => {
-            let options = Arc::clone(&options);
-            let open = move || open_folder(path, &options, machine);
-            tokio::task::spawn_blocking(open).await.map_err(|error| Error::Fatal { reason: error.to_string() })??
-        }
-    };
+    let opened = open(Arc::clone(&options), machine).await?;
     run(opened, options, config, transport, Part::Member).await
 }
 
@@ -100,7 +96,11 @@ pub(crate) async fn run(
     part: Part,
 ) -> Result<Raft, Error> {
     let Opened { dir, node_id, log, checkpoints, mut state, applied } = opened;
-    let network = Network { transport };
+    let network = Network { transport, append_max: options.election_max };
+    let followed = log.vote().is_some_and(|vote| vote.committed && vote.leader_id.node_id != node_id);
+    let lease = if followed || log.needs_repair { options.election_max } else { Duration::ZERO };
+    let abstention = Abstention::new(Instant::now() + lease, log.needs_repair);
+    let quiet = QuietUntil::new(abstention.lease_end());
     let begun = match replay(&log, &mut state, dir.as_ref()).await {
         Ok(()) => openraft::Raft::new(node_id, config, network, log.clone(), state)
             .await
@@ -115,12 +115,15 @@ pub(crate) async fn run(
             return Err(error);
         }
     };
-    let first = Status::read(&engine.metrics().borrow_watched());
-    let (publish_leadership, leadership) = watch::channel(first.leadership());
-    let (publish, status) = watch::channel(first);
+    if log.needs_repair {
+        warn!("this server neither votes nor leads until a leader has repaired its log");
+        engine.runtime_config().elect(false);
+    }
+    let published = PublishedStatus::new(Status::read(&engine.metrics().borrow_watched()));
+    let (status, changes) = (published.status.subscribe(), published.changes.subscribe());
+    let leadership = published.leadership.subscribe();
     let (alive, gone) = oneshot::channel();
     let checkpointer = Checkpointer::new(engine.clone());
-    let published = PublishedStatus { status: publish, leadership: publish_leadership };
     let observer = match part {
         Part::Observer => Some(published),
         Part::Member => {
@@ -133,7 +136,12 @@ pub(crate) async fn run(
                 published,
                 gone,
             };
-            tokio::spawn(maintenance.run());
+            let timers = tokio::spawn(timers::run(engine.clone(), Arc::clone(&options), quiet.clone()));
+            tokio::spawn(async move {
+                maintenance.run().await;
+                // Its handle would keep the engine running.
+                timers.abort();
+            });
             None
         }
     };
@@ -145,6 +153,10 @@ pub(crate) async fn run(
         proposal_bytes: Semaphore::new((options.proposal_bytes_max / BYTES_UNIT).min(Semaphore::MAX_PERMITS)),
         checkpointer,
         status,
+        changes,
+        abstention,
+        quiet,
+        changing: tokio::sync::Mutex::default(),
         leadership,
         dir: Mutex::new(dir),
         outdated: AtomicBool::new(false),
@@ -164,6 +176,10 @@ pub(crate) async fn run(
 /// Starts a cluster if there is none yet, and leads it if this node is the only voter.
 async fn lead(engine: &Engine, raft: &Raft) -> Result<(), Error> {
     let stopped = |error: &dyn std::fmt::Display| Error::Fatal { reason: error.to_string() };
+    if raft.is_repairing() {
+        // What is left of the log may be from the time when this node was alone.
+        return Ok(());
+    }
     let options = &raft.options();
     let me = Peer { id: raft.node_id(), address: options.address.clone() };
     if engine.is_initialized().await.map_err(|error| stopped(&error))? {
@@ -216,11 +232,11 @@ pub(crate) async fn replay(log: &LogStore, state: &mut State, dir: Option<&DataD
 
 /// Applies the entries before an index.
 pub(crate) async fn replay_to(log: &LogStore, state: &mut State, dir: Option<&DataDir>, end: u64) -> Result<(), Error> {
-    let path = dir.map(DataDir::log_path).unwrap_or_default();
+    let path = dir.map(DataDir::path).unwrap_or_default();
     let failed = |source| Error::ReadLog { path: path.clone(), source };
     let mut next = state.last().next_index();
     while next < end {
-        let entries = log.read(next..end.min(next + REPLAY_MAX)).await.map_err(failed)?;
+        let entries = log.read_some(next..end.min(next + REPLAY_MAX)).await.map_err(failed)?;
         if entries.is_empty() {
             return Err(failed(io::Error::new(io::ErrorKind::InvalidData, format!("log entry {next} is missing"))));
         }
@@ -231,42 +247,49 @@ pub(crate) async fn replay_to(log: &LogStore, state: &mut State, dir: Option<&Da
 }
 
 pub(crate) fn open_memory(options: &Options, machine: Box<dyn Machine>) -> Opened {
-    let cache = LogCache::new(None, None, None, None, UNLIMITED);
     let checkpoints = Arc::new(CheckpointStore::in_memory());
     let applied = Arc::new(Applied::default());
     Opened {
         dir: None,
         node_id: options.node_id.unwrap_or_else(fresh_id),
-        log: LogStore::new(Arc::new(Mutex::new(cache)), None),
+        log: LogStore::in_memory(),
         state: State::new(machine, Meta::default(), Arc::clone(&checkpoints), Arc::clone(&applied)),
         checkpoints,
         applied,
     }
 }
 
+/// Opens the log and the checkpoints where the settings have them.
+pub(crate) async fn open(options: Arc<Options>, machine: Box<dyn Machine>) -> Result<Opened, Error> {
+    let folder: Arc<dyn Folder> = match (&options.folder, &options.data_dir) {
+        (Some(folder), _) => Arc::clone(folder),
+        (None, Some(path)) => Arc::new(SystemFolder(path.clone())),
+        (None, None) => return Ok(open_memory(&options, machine)),
+    };
+    let opened = unblock(Some(Arc::clone(&folder)), move || open_folder(folder, &options, machine)).await;
+    opened.map_err(|error| Error::Fatal { reason: error.to_string() })?
+}
+
 /// Opens a data folder. Blocks.
-pub(crate) fn open_folder(path: PathBuf, options: &Options, mut machine: Box<dyn Machine>) -> Result<Opened, Error> {
-    let dir = DataDir::open(&path)?;
-    let log_path = dir.log_path();
-    let unreadable = |source| Error::ReadLog { path: log_path.clone(), source };
-    let (database, loaded) = Disk::open(&log_path, options.node_id.unwrap_or_else(fresh_id)).map_err(unreadable)?;
-    sync_dir(&path).map_err(|source| Error::DataDir { path: path.clone(), source })?;
-    if let Some(wanted) = options.node_id
-        && wanted != loaded.node_id
-    {
-        return Err(Error::NodeIdMismatch { path, wanted, found: loaded.node_id });
+fn open_folder(folder: Arc<dyn Folder>, options: &Options, mut machine: Box<dyn Machine>) -> Result<Opened, Error> {
+    let dir = options.data_dir.as_deref().map(DataDir::open).transpose()?;
+    let path = folder.path().to_owned();
+    let unreadable = |source| Error::ReadLog { path: path.clone(), source };
+    let fresh_id = options.node_id.unwrap_or_else(fresh_id);
+    let log = Inspected::read(Arc::clone(&folder), fresh_id, options.segment_bytes).map_err(unreadable)?;
+    let node_id = log.node_id();
+    if let Some(wanted) = options.node_id.filter(|wanted| *wanted != node_id) {
+        return Err(Error::NodeIdMismatch { path, wanted, found: node_id });
     }
-    let (checkpoints, meta) = CheckpointStore::open(&path, loaded.purged.as_ref(), &mut *machine)?;
+    let (checkpoints, meta) = CheckpointStore::open(folder, log.purged().as_ref(), &mut *machine)?;
     let limit = Limit { entries: options.tail_entries_max, bytes: options.tail_bytes_max };
-    let cache = LogCache::new(loaded.vote, loaded.committed, loaded.purged, loaded.last, limit);
-    let cache = Arc::new(Mutex::new(cache));
-    let disk = Disk::run(database, Arc::clone(&cache)).map_err(unreadable)?;
+    let log = LogStore::on_disk(log.open(&meta, Loss::Refused)?, limit).map_err(unreadable)?;
     let checkpoints = Arc::new(checkpoints);
     let applied = Arc::new(Applied::default());
     Ok(Opened {
-        dir: Some(dir),
-        node_id: loaded.node_id,
-        log: LogStore::new(cache, Some(Arc::new(disk))),
+        dir,
+        node_id,
+        log,
         state: State::new(machine, meta, Arc::clone(&checkpoints), Arc::clone(&applied)),
         checkpoints,
         applied,
@@ -288,6 +311,10 @@ pub(crate) fn config(options: &Options) -> Result<Config, Error> {
         election_timeout_min: millis(options.election_min),
         election_timeout_max: millis(options.election_max),
         enable_pre_vote: Some(true),
+        // `timers` switches it on.
+        enable_tick: false,
+        // A follower with a damaged log needs entries again that it has acknowledged; see `abstention`.
+        allow_log_reversion: Some(true),
         // A restarted leader must be elected again: its first entry then confirms that every acknowledged entry has
         // been applied, which `Status::ready` reports.
         enable_leader_restore: Some(false),
@@ -297,104 +324,4 @@ pub(crate) fn config(options: &Options) -> Result<Config, Error> {
         ..Config::default()
     };
     config.validate().map_err(|error| Error::Settings { reason: error.to_string() })
-}
-
-#[cfg(test)]
-mod tests {
-    use std::io::Read;
-    use std::sync::atomic::{AtomicBool, Ordering};
-
-    use redb::StorageBackend;
-    use redb::backends::InMemoryBackend;
-
-    use super::*;
-    use crate::machine::{CheckpointWriter, Committed};
-    use crate::status::Role;
-
-    /// A disk whose sync fails on demand.
-    #[derive(Debug)]
-    struct Failing {
-        inner: InMemoryBackend,
-        broken: Arc<AtomicBool>,
-    }
-
-    impl StorageBackend for Failing {
-        fn len(&self) -> Result<u64, io::Error> {
-            self.inner.len()
-        }
-
-        fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), io::Error> {
-            self.inner.read(offset, out)
-        }
-
-        fn set_len(&self, len: u64) -> Result<(), io::Error> {
-            self.inner.set_len(len)
-        }
-
-        fn sync_data(&self) -> Result<(), io::Error> {
-            match self.broken.load(Ordering::SeqCst) {
-                true => Err(io::ErrorKind::StorageFull.into()),
-                false => self.inner.sync_data(),
-            }
-        }
-
-        fn write(&self, offset: u64, data: &[u8]) -> Result<(), io::Error> {
-            self.inner.write(offset, data)
-        }
-    }
-
-    struct Echo;
-
-    impl Machine for Echo {
-        fn apply(&mut self, entries: &[Committed<'_>]) -> io::Result<Vec<Vec<u8>>> {
-            Ok(entries.iter().map(|entry| entry.data.to_vec()).collect())
-        }
-
-        fn checkpoint(&self) -> CheckpointWriter {
-            Box::new(|_| Ok(()))
-        }
-
-        fn restore(&mut self, _from: &mut dyn Read) -> io::Result<()> {
-            Ok(())
-        }
-    }
-
-    #[tokio::test]
-    async fn a_failed_sync_stops_the_node_and_is_never_acknowledged() {
-        let broken = Arc::new(AtomicBool::new(false));
-        let backend = Failing { inner: InMemoryBackend::new(), broken: Arc::clone(&broken) };
-        let database = redb::Database::builder().create_with_backend(backend).unwrap();
-        let (database, loaded) = Disk::load(database, 1).unwrap();
-        let cache = LogCache::new(None, None, None, loaded.last, Limit { entries: 10, bytes: 1000 });
-        let cache = Arc::new(Mutex::new(cache));
-        let disk = Disk::run(database, Arc::clone(&cache)).unwrap();
-        let checkpoints = Arc::new(CheckpointStore::in_memory());
-        let applied = Arc::new(Applied::default());
-        let opened = Opened {
-            dir: None,
-            node_id: loaded.node_id,
-            log: LogStore::new(cache, Some(Arc::new(disk))),
-            state: State::new(Box::new(Echo), Meta::default(), Arc::clone(&checkpoints), Arc::clone(&applied)),
-            checkpoints,
-            applied,
-        };
-        let options = Options::default();
-        let config = Arc::new(config(&options).unwrap());
-        let raft = run(opened, Arc::new(options), config, None, Part::Member).await.unwrap();
-        assert_eq!(raft.propose(b"a".to_vec()).await.unwrap().answer, b"a");
-
-        broken.store(true, Ordering::SeqCst);
-        let refused = raft.propose(b"b".to_vec()).await;
-        assert!(matches!(refused, Err(Error::Fatal { .. })), "{refused:?}");
-        let mut status = raft.subscribe();
-        let stopped = status.wait_for(|status| status.fatal.is_some()).await.unwrap().clone();
-        assert_eq!((stopped.role, stopped.ready), (Role::Stopped, false));
-
-        // A disk that recovers is not trusted: which writes it dropped is unknown.
-        broken.store(false, Ordering::SeqCst);
-        for _ in 0..3 {
-            assert!(matches!(raft.propose(b"c".to_vec()).await, Err(Error::Fatal { .. })));
-        }
-        raft.shutdown().await;
-    }
 }

@@ -15,6 +15,7 @@ use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
 use parking_lot::Mutex;
 
 use crate::checkpoint::{Checkpoint, CheckpointStore, Snapshot};
+use crate::folder::unblock;
 use crate::log::cache::weight;
 use crate::machine::{CheckpointWriter, Committed, Machine};
 use crate::types::{Entry, LogId, Membership, Meta, Types};
@@ -188,11 +189,7 @@ impl RaftStateMachine<Types> for State {
             (machine, result)
         };
         // Reading and parsing a large state would block the other tasks of this worker.
-        let (machine, result) = if self.checkpoints.is_in_memory() {
-            install()
-        } else {
-            tokio::task::spawn_blocking(install).await.map_err(io::Error::other)?
-        };
+        let (machine, result) = unblock(self.checkpoints.folder(), install).await?;
         self.machine = Some(machine);
         let meta = result?;
         self.last = meta.last_log_id;
@@ -225,11 +222,7 @@ impl RaftSnapshotBuilder<Types> for Builder {
         let state = self.state.lock().take().ok_or_else(|| io::Error::other("the state is being restored"))?;
         let (meta, checkpoints) = (self.meta.clone(), Arc::clone(&self.checkpoints));
         let write = move || checkpoints.write(meta, state);
-        let snapshot = if self.checkpoints.is_in_memory() {
-            write()?
-        } else {
-            tokio::task::spawn_blocking(write).await.map_err(io::Error::other)??
-        };
+        let snapshot = unblock(self.checkpoints.folder(), write).await??;
         Ok(Snapshot { meta: self.meta.clone(), snapshot })
     }
 }

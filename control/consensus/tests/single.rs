@@ -93,7 +93,9 @@ async fn a_restart_without_shutdown_keeps_acknowledged_writes() {
     let (raft, _) = start(dir.path()).await;
     propose(&raft, 0..50).await;
     // The state after a crash: the files as they are while the node runs.
-    std::fs::copy(dir.path().join("log.redb"), copy.path().join("log.redb")).unwrap();
+    for file in std::fs::read_dir(dir.path()).unwrap().map(Result::unwrap) {
+        std::fs::copy(file.path(), copy.path().join(file.file_name())).unwrap();
+    }
     let (again, journal) = start(copy.path()).await;
     assert_eq!(journal.lines(), numbers(0..50));
     again.shutdown().await;
@@ -300,4 +302,18 @@ async fn many_proposers_are_each_answered_once_in_one_order() {
     let expected: Vec<String> = (1..).zip(journal.lines()).map(|(place, line)| format!("{place}:{line}")).collect();
     assert_eq!(answers, expected);
     raft.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_folder_of_the_released_format_keeps_every_write() {
+    let dir = tempfile::tempdir().unwrap();
+    let archive = flate2::read::GzDecoder::new(&include_bytes!("data/folder-1.tar.gz")[..]);
+    tar::Archive::new(archive).unpack(dir.path()).unwrap();
+    for written in [300, 310] {
+        let (raft, journal) = start(dir.path()).await;
+        assert_eq!(journal.lines(), numbers(0..written));
+        propose(&raft, written..written + 10).await;
+        raft.shutdown().await;
+        assert!(callboard_consensus::offline::downgrade(dir.path()).unwrap());
+    }
 }

@@ -1,11 +1,10 @@
 //! A handle to one checkpoint, on disk or in memory: reads it, verifies it and feeds it to the machine.
 
-use std::fs::File;
 use std::io::{self, BufReader, Read};
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::format;
+use crate::folder::{File, Folder};
 use crate::machine::Machine;
 use crate::types::{Meta, Types};
 
@@ -21,21 +20,20 @@ pub(crate) struct Checkpoint {
 
 #[derive(Debug, Clone)]
 pub(super) enum Source {
-    File { path: PathBuf, file: Arc<File> },
+    File { folder: Arc<dyn Folder>, name: String, file: Arc<dyn File> },
     Memory(Arc<Vec<u8>>),
 }
 
 impl Checkpoint {
-    pub(super) fn open(path: &Path) -> io::Result<Self> {
-        let file = File::open(path)?;
-        let len = file.metadata()?.len();
-        Ok(Self { len, source: Source::File { path: path.to_owned(), file: Arc::new(file) } })
+    pub(super) fn open(folder: &Arc<dyn Folder>, name: &str) -> io::Result<Self> {
+        let file = folder.open(name)?;
+        Ok(Self { len: file.size()?, source: Source::File { folder: Arc::clone(folder), name: name.to_owned(), file } })
     }
 
     /// Reads up to `buf.len()` bytes at an offset.
     pub(crate) fn read_at(&self, at: u64, buf: &mut [u8]) -> io::Result<usize> {
         match &self.source {
-            Source::File { file, .. } => std::os::unix::fs::FileExt::read_at(&**file, buf, at),
+            Source::File { file, .. } => file.read_at(at, buf),
             Source::Memory(bytes) => {
                 let from = bytes.get(usize::try_from(at).unwrap_or(usize::MAX)..).unwrap_or(&[]);
                 let n = from.len().min(buf.len());
@@ -45,9 +43,12 @@ impl Checkpoint {
         }
     }
 
-    /// Whether reading it never waits for a disk.
-    pub(crate) fn in_memory(&self) -> bool {
-        matches!(self.source, Source::Memory(_))
+    /// The folder that it is in, unless it is in memory.
+    pub(crate) fn folder(&self) -> Option<Arc<dyn Folder>> {
+        match &self.source {
+            Source::File { folder, .. } => Some(Arc::clone(folder)),
+            Source::Memory(_) => None,
+        }
     }
 
     pub(super) fn reader(&self) -> impl Read + '_ {

@@ -3,18 +3,18 @@
 //! A file is written under a temporary name, synced, renamed, and the folder synced: a final name always means a whole
 //! file.
 
-use std::fs::{self, File};
 use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt as _;
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use openraft::LogIdOptionExt;
 
 use super::file::{Checkpoint, Source};
-use crate::data_dir::sync_dir;
+use crate::folder::{Cursor, Folder};
 use crate::types::Meta;
+
+/// How many bytes are written between two syncs. A sync of the log waits for one that is under way on the same disk.
+const SYNC_BYTES: u64 = 2 << 20;
 
 /// A checkpoint being received.
 pub(crate) struct Incoming {
@@ -36,7 +36,7 @@ impl Incoming {
             .checked_sub(bytes.len() as u64)
             .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "more bytes than announced"))?;
         match &mut self.to {
-            Destination::File(unfinished) => (&unfinished.file).write_all(bytes),
+            Destination::File(unfinished) => unfinished.write_all(bytes),
             Destination::Memory(memory) => {
                 memory.extend_from_slice(bytes);
                 Ok(())
@@ -44,9 +44,12 @@ impl Incoming {
         }
     }
 
-    /// Whether writing never waits for a disk.
-    pub(crate) fn in_memory(&self) -> bool {
-        matches!(self.to, Destination::Memory(_))
+    /// The folder that it is written to, unless it stays in memory.
+    pub(crate) fn folder(&self) -> Option<Arc<dyn Folder>> {
+        match &self.to {
+            Destination::File(unfinished) => Some(Arc::clone(&unfinished.folder)),
+            Destination::Memory(_) => None,
+        }
     }
 
     /// Verifies the received bytes. Blocks. Dropping the returned guard removes the temporary file.
@@ -59,9 +62,7 @@ impl Incoming {
                 (Checkpoint { len: self.len, source: Source::Memory(Arc::new(bytes)) }, Guard(None))
             }
             Destination::File(unfinished) => {
-                let source =
-                    Source::File { path: unfinished.path.clone(), file: Arc::new(unfinished.file.try_clone()?) };
-                (Checkpoint { len: self.len, source }, Guard(Some(unfinished)))
+                (Checkpoint::open(&unfinished.folder, &unfinished.name)?, Guard(Some(unfinished)))
             }
         };
         let meta = checkpoint.verify()?.meta;
@@ -74,32 +75,46 @@ pub(crate) struct Guard(#[expect(dead_code, reason = "held for its drop")] Optio
 
 /// A file under a temporary name, removed on drop unless finished.
 pub(crate) struct Unfinished {
-    path: PathBuf,
-    pub(super) file: File,
+    folder: Arc<dyn Folder>,
+    name: String,
+    to: Cursor,
+    synced: u64,
 }
 
 impl Unfinished {
-    pub(super) fn create(folder: &Path, serial: &AtomicU64) -> io::Result<Self> {
-        let path = folder.join(format!("state-{}.tmp", serial.fetch_add(1, Ordering::Relaxed)));
-        let file = File::options().read(true).write(true).create(true).truncate(true).mode(0o600).open(&path)?;
-        Ok(Self { path, file })
+    pub(super) fn create(folder: &Arc<dyn Folder>, serial: &AtomicU64) -> io::Result<Self> {
+        let name = format!("state-{}.tmp", serial.fetch_add(1, Ordering::Relaxed));
+        let to = Cursor { file: folder.create(&name)?, offset: 0 };
+        Ok(Self { folder: Arc::clone(folder), name, to, synced: 0 })
     }
 
     /// Makes the file durable under its final name.
-    pub(super) fn finish(self, folder: &Path, meta: &Meta) -> io::Result<Checkpoint> {
-        self.file.sync_all()?;
-        let path = folder.join(format!("state-{:020}.ckpt", meta.last_log_id.index().unwrap_or(0)));
-        fs::rename(&self.path, &path)?;
-        sync_dir(folder)?;
-        let file = self.file.try_clone()?;
-        let len = file.metadata()?.len();
-        Ok(Checkpoint { len, source: Source::File { path, file: Arc::new(file) } })
+    pub(super) fn finish(self, meta: &Meta) -> io::Result<Checkpoint> {
+        self.to.file.sync()?;
+        let name = format!("state-{:020}.ckpt", meta.last_log_id.index().unwrap_or(0));
+        self.folder.rename(&self.name, &name)?;
+        self.folder.sync()?;
+        Checkpoint::open(&self.folder, &name)
+    }
+}
+
+impl Write for Unfinished {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if self.to.offset - self.synced >= SYNC_BYTES {
+            self.to.file.sync()?;
+            self.synced = self.to.offset;
+        }
+        self.to.write(&bytes[..bytes.len().min(SYNC_BYTES as usize)])
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
     }
 }
 
 impl Drop for Unfinished {
     fn drop(&mut self) {
         // Fails harmlessly when the file has been renamed.
-        let _ = fs::remove_file(&self.path);
+        let _ = self.folder.remove(&self.name);
     }
 }

@@ -3,9 +3,7 @@
 //! Two are kept, so that a damaged newest one is no loss: the log is purged only up to the older one (`maintenance`
 //! asks [`CheckpointStore::purge_upto`]), so the older one and the log still rebuild the state.
 
-use std::fs;
 use std::io::{self, BufWriter, Read};
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
@@ -18,6 +16,7 @@ use super::format;
 use super::incoming::{Destination, Incoming, Unfinished};
 use crate::data_dir::CHECKPOINT_PREFIX;
 use crate::error::Error;
+use crate::folder::Folder;
 use crate::machine::{CheckpointWriter, Machine};
 use crate::types::{LogId, Meta};
 
@@ -35,7 +34,7 @@ struct Kept {
 
 /// The checkpoints of this node.
 pub(crate) struct CheckpointStore {
-    folder: Option<PathBuf>,
+    folder: Option<Arc<dyn Folder>>,
     /// Newest first.
     kept: Mutex<Vec<Kept>>,
     /// Numbers the names of unfinished files.
@@ -56,19 +55,21 @@ impl CheckpointStore {
     /// # Errors
     /// When no checkpoint covers the purged entries, when one is refused, or when the folder cannot be read.
     pub(crate) fn open(
-        folder: &Path,
+        folder: Arc<dyn Folder>,
         purged: Option<&LogId>,
         machine: &mut dyn Machine,
     ) -> Result<(Self, Meta), Error> {
-        let unusable = |source| Error::DataDir { path: folder.to_owned(), source };
+        let unusable = |source| Error::DataDir { path: folder.path().to_owned(), source };
         let mut kept: Vec<Kept> = Vec::new();
-        for path in tidy(folder).map_err(unusable)? {
-            let readable = Checkpoint::open(&path).and_then(|checkpoint| Ok((checkpoint.verify()?, checkpoint)));
+        for name in tidy(&*folder).map_err(unusable)? {
+            let path = folder.path().join(&name);
+            let readable =
+                Checkpoint::open(&folder, &name).and_then(|checkpoint| Ok((checkpoint.verify()?, checkpoint)));
             let (layout, checkpoint) = match readable {
                 Ok(found) => found,
                 Err(error) if error.kind() == io::ErrorKind::InvalidData => {
                     warn!(path = %path.display(), error = &error as &dyn std::error::Error, "damaged checkpoint renamed to *.bad; trying an older one");
-                    fs::rename(&path, path.with_extension("bad")).map_err(unusable)?;
+                    folder.rename(&name, &name.replace(".ckpt", ".bad")).map_err(unusable)?;
                     continue;
                 }
                 Err(source) => return Err(Error::DataDir { path, source }),
@@ -90,15 +91,11 @@ impl CheckpointStore {
             (Some(newest), _) => newest.meta.clone(),
             (None, None) => Meta::default(),
             (None, Some(purged)) => {
-                return Err(Error::CheckpointsLost { path: folder.to_owned(), purged: purged.index() });
+                return Err(Error::CheckpointsLost { path: folder.path().to_owned(), purged: purged.index() });
             }
         };
-        let checkpoints = Self {
-            folder: Some(folder.to_owned()),
-            kept: Mutex::new(kept),
-            serial: AtomicU64::new(0),
-            closed: Mutex::new(false),
-        };
+        let checkpoints =
+            Self { folder: Some(folder), kept: Mutex::new(kept), serial: AtomicU64::new(0), closed: Mutex::new(false) };
         Ok((checkpoints, meta))
     }
 
@@ -121,9 +118,9 @@ impl CheckpointStore {
         kept.last()?.meta.last_log_id.index()
     }
 
-    /// Whether no operation waits for a disk.
-    pub(crate) fn is_in_memory(&self) -> bool {
-        self.folder.is_none()
+    /// The folder of the checkpoints, unless they are in memory.
+    pub(crate) fn folder(&self) -> Option<Arc<dyn Folder>> {
+        self.folder.clone()
     }
 
     /// Writes a checkpoint and makes it the newest. Blocks.
@@ -139,11 +136,11 @@ impl CheckpointStore {
                 Checkpoint { len: bytes.len() as u64, source: Source::Memory(Arc::new(bytes)) }
             }
             Some(folder) => {
-                let unfinished = Unfinished::create(folder, &self.serial)?;
-                let mut to = BufWriter::with_capacity(256 << 10, &unfinished.file);
+                let mut unfinished = Unfinished::create(folder, &self.serial)?;
+                let mut to = BufWriter::with_capacity(256 << 10, &mut unfinished);
                 format::write(&mut to, &meta, state)?;
                 drop(to);
-                unfinished.finish(folder, &meta)?
+                unfinished.finish(&meta)?
             }
         };
         self.put(Kept { meta, checkpoint: checkpoint.clone() });
@@ -165,22 +162,15 @@ impl CheckpointStore {
                 Checkpoint { len: from.len, source: Source::Memory(Arc::new(bytes)) }
             }
             Some(folder) => {
-                let unfinished = Unfinished::create(folder, &self.serial)?;
-                io::copy(&mut from.reader(), &mut &unfinished.file)?;
-                unfinished.finish(folder, &meta)?
+                let mut unfinished = Unfinished::create(folder, &self.serial)?;
+                io::copy(&mut from.reader(), &mut unfinished)?;
+                unfinished.finish(&meta)?
             }
         };
         let old = std::mem::take(&mut *self.kept.lock());
-        self.put(Kept { meta, checkpoint: checkpoint.clone() });
-        for kept in old {
-            if let (Source::File { path, .. }, Source::File { path: new, .. }) =
-                (&kept.checkpoint.source, &checkpoint.source)
-                && path != new
-            {
-                remove(path);
-            }
-        }
-        Ok(self.newest().map(|(meta, _)| meta).unwrap_or_default())
+        self.put(Kept { meta: meta.clone(), checkpoint });
+        old.iter().filter(|old| old.meta.last_log_id.index() != meta.last_log_id.index()).for_each(remove);
+        Ok(meta)
     }
 
     /// Waits for a write under way and refuses further ones. Blocks.
@@ -205,25 +195,21 @@ impl CheckpointStore {
         kept.insert(0, new);
         kept.sort_by_key(|kept| std::cmp::Reverse(kept.meta.last_log_id));
         let keep = KEEP.min(kept.len());
-        for gone in kept.split_off(keep) {
-            if let Source::File { path, .. } = &gone.checkpoint.source {
-                remove(path);
-            }
-        }
+        let gone = kept.split_off(keep);
+        // Deleting a large file takes long, and every write waits for this lock.
+        drop(kept);
+        gone.iter().for_each(remove);
     }
 }
 
 /// Lists checkpoints, newest first, and removes the unfinished files of an interrupted process.
-fn tidy(folder: &Path) -> io::Result<Vec<PathBuf>> {
+fn tidy(folder: &dyn Folder) -> io::Result<Vec<String>> {
     let mut found = Vec::new();
-    for entry in fs::read_dir(folder)? {
-        let path = entry?.path();
-        let named =
-            path.file_name().and_then(|name| name.to_str()).is_some_and(|name| name.starts_with(CHECKPOINT_PREFIX));
-        match path.extension().and_then(|extension| extension.to_str()) {
-            Some("ckpt") if named => found.push(path),
-            Some("tmp") if named => fs::remove_file(&path)?,
-            _ => {}
+    for name in folder.list()?.into_iter().filter(|name| name.starts_with(CHECKPOINT_PREFIX)) {
+        if name.ends_with(".ckpt") {
+            found.push(name);
+        } else if name.ends_with(".tmp") {
+            folder.remove(&name)?;
         }
     }
     // The number in the name has a fixed width, so names sort in numeric order.
@@ -231,8 +217,10 @@ fn tidy(folder: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(found)
 }
 
-fn remove(path: &Path) {
-    if let Err(error) = fs::remove_file(path) {
+fn remove(old: &Kept) {
+    let Source::File { folder, name, .. } = &old.checkpoint.source else { return };
+    if let Err(error) = folder.remove(name) {
+        let path = folder.path().join(name);
         warn!(path = %path.display(), error = &error as &dyn std::error::Error, "could not delete an old checkpoint; delete it by hand");
     }
 }

@@ -1,7 +1,7 @@
 //! The log as the consensus engine sees it.
 //!
 //! An appended entry is readable when `append` returns, and reported durable by the log thread after its fsync. A vote
-//! is durable before it is answered. `maintenance` decides when to purge, `disk` defines the format.
+//! is durable before it is answered. `maintenance` decides when to purge, `disk` writes.
 
 use std::fmt::Debug;
 use std::io;
@@ -10,12 +10,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::storage::{IOFlushed, RaftLogStorage};
-use openraft::{LogIdOptionExt, LogState, OptionalSend, RaftLogReader};
+use openraft::{LogState, OptionalSend, RaftLogReader};
 use parking_lot::Mutex;
-use tokio::sync::oneshot;
 
-use super::cache::{LogCache, weight};
+use super::cache::{Limit, LogCache, UNLIMITED, weight};
 use super::disk::{Disk, Write};
+use super::files::Files;
+use super::manifest::Repair;
 use crate::types::{Entry, LogId, Types, Vote};
 
 /// The maximum number of bytes read at once to feed a follower.
@@ -28,11 +29,34 @@ const READ_ENTRIES_MAX: u64 = 4096;
 pub(crate) struct LogStore {
     cache: Arc<Mutex<LogCache>>,
     disk: Option<Arc<Disk>>,
+    /// Whether the log was opened without entries that this node may have acknowledged.
+    pub(crate) needs_repair: bool,
 }
 
 impl LogStore {
-    pub(crate) fn new(cache: Arc<Mutex<LogCache>>, disk: Option<Arc<Disk>>) -> Self {
-        Self { cache, disk }
+    pub(crate) fn in_memory() -> Self {
+        let cache = LogCache::new(None, None, None, None, UNLIMITED);
+        Self { cache: Arc::new(Mutex::new(cache)), disk: None, needs_repair: false }
+    }
+
+    /// Starts to write to files. `limit` is how much of them stays in memory.
+    pub(crate) fn on_disk(files: Files, limit: Limit) -> io::Result<Self> {
+        let (manifest, (last, committed)) = (&files.manifest, files.found);
+        let needs_repair = manifest.repair != Repair::None;
+        let cache = Arc::new(Mutex::new(LogCache::new(manifest.vote, committed, manifest.purged, last, limit)));
+        let disk = Disk::run(files, Arc::clone(&cache))?;
+        Ok(Self { cache, disk: Some(Arc::new(disk)), needs_repair })
+    }
+
+    /// The vote as last stored.
+    pub(crate) fn vote(&self) -> Option<Vote> {
+        self.cache.lock().vote
+    }
+
+    /// Stores, after all entries appended so far, that the log lacks nothing.
+    pub(crate) async fn repaired(&self, has_peers: bool) -> io::Result<()> {
+        let Some(disk) = &self.disk else { return Ok(()) };
+        disk.complete(|done| Write::Repaired { has_peers, done }).await
     }
 
     /// The committed position as last stored.
@@ -55,31 +79,36 @@ impl LogStore {
         self.disk.as_ref().map_or(Duration::ZERO, |disk| disk.write_time())
     }
 
-    /// Closes the file. Reads and writes after that are errors.
+    /// Writes what is queued. Writes after that are errors.
     pub(crate) async fn close(&self) {
         if let Some(disk) = &self.disk {
-            disk.close().await;
+            // The thread has logged an error, or has ended before.
+            let _ = disk.complete(|done| Write::Close(self.committed(), done)).await;
         }
     }
 
-    /// Reads the entries of a range that the log holds.
-    pub(crate) async fn read(&self, range: Range<u64>) -> io::Result<Vec<Entry>> {
-        let (found, view) = {
+    /// Reads the first entries of a range that the log holds, as many as are worth one access to the disk.
+    pub(crate) async fn read_some(&self, range: Range<u64>) -> io::Result<Vec<Entry>> {
+        self.read(range, READ_BYTES_MAX as u64).await
+    }
+
+    async fn read(&self, range: Range<u64>, disk_bytes_max: u64) -> io::Result<Vec<Entry>> {
+        let (found, disk, view) = {
             let cache = self.cache.lock();
             let found = cache.find(range);
-            // The view is taken under the lock: an entry that is not in memory now is in the file now, and stays in the
-            // view even if it is purged meanwhile.
-            let view = match &self.disk {
-                Some(disk) if !found.on_disk.is_empty() => Some(disk.view()?),
-                _ => None,
+            let Some(disk) = self.disk.as_ref().filter(|_| !found.on_disk.is_empty()) else {
+                return Ok(found.in_memory);
             };
-            (found, view)
+            // The view is taken under the lock: an entry that is not in memory now is in a file now, and stays in the
+            // view even if it is purged meanwhile.
+            let view = disk.view(found.on_disk.clone(), disk_bytes_max);
+            (found, disk, view)
         };
-        let Some(view) = view else { return Ok(found.in_memory) };
-        let on_disk = found.on_disk;
-        let mut entries =
-            tokio::task::spawn_blocking(move || view.entries(on_disk)).await.map_err(io::Error::other)??;
-        entries.extend(found.in_memory);
+        let is_whole = view.entries == found.on_disk;
+        let mut entries = disk.read(view).await?;
+        if is_whole {
+            entries.extend(found.in_memory);
+        }
         Ok(entries)
     }
 }
@@ -103,11 +132,11 @@ impl RaftLogReader<Types> for LogStore {
         &mut self,
         range: RB,
     ) -> Result<Vec<Entry>, io::Error> {
-        self.read(bounds(&range)).await
+        self.read(bounds(&range), u64::MAX).await
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, io::Error> {
-        let mut entries = self.read(start..end.min(start.saturating_add(READ_ENTRIES_MAX))).await?;
+        let mut entries = self.read_some(start..end.min(start.saturating_add(READ_ENTRIES_MAX))).await?;
         let mut bytes = 0;
         let fits = entries.iter().take_while(|entry| {
             bytes += weight(entry);
@@ -120,7 +149,7 @@ impl RaftLogReader<Types> for LogStore {
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {
-        Ok(self.cache.lock().vote)
+        Ok(self.vote())
     }
 }
 
@@ -138,9 +167,7 @@ impl RaftLogStorage<Types> for LogStore {
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
         if let Some(disk) = &self.disk {
-            let (done, durable) = oneshot::channel();
-            disk.write(Write::Vote(*vote, done)).await?;
-            durable.await.map_err(io::Error::other)??;
+            disk.complete(|done| Write::Vote(*vote, done)).await?;
         }
         self.cache.lock().vote = Some(*vote);
         Ok(())
@@ -148,10 +175,7 @@ impl RaftLogStorage<Types> for LogStore {
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
         self.cache.lock().committed = committed;
-        match &self.disk {
-            Some(disk) => disk.write(Write::Committed(committed)).await,
-            None => Ok(()),
-        }
+        Ok(())
     }
 
     async fn read_committed(&mut self) -> Result<Option<LogId>, io::Error> {
@@ -170,16 +194,14 @@ impl RaftLogStorage<Types> for LogStore {
         };
         let entries: Vec<Entry> = entries.into_iter().collect();
         self.cache.lock().append(entries.iter().cloned());
-        disk.write(Write::Append(entries, callback)).await
+        disk.write(Write::Append(entries, self.committed(), callback)).await
     }
 
     async fn truncate_after(&mut self, last_log_id: Option<LogId>) -> Result<(), io::Error> {
         self.cache.lock().truncate_after(last_log_id);
         if let Some(disk) = &self.disk {
             // After waiting for the thread, no earlier append can still report itself durable.
-            let (done, durable) = oneshot::channel();
-            disk.write(Write::CutFrom(last_log_id.next_index(), done)).await?;
-            durable.await.map_err(io::Error::other)??;
+            disk.complete(|done| Write::TruncateAfter(last_log_id, done)).await?;
         }
         Ok(())
     }

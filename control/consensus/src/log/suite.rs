@@ -4,32 +4,15 @@ use std::sync::Arc;
 
 use openraft::StorageError;
 use openraft::testing::log::{StoreBuilder, Suite};
-use parking_lot::Mutex;
 use tempfile::TempDir;
 
-use super::cache::{Limit, LogCache, UNLIMITED};
-use super::{Disk, LogStore};
+use super::cache::Limit;
+use super::{Inspected, LogStore, Loss};
 use crate::checkpoint::CheckpointStore;
-use crate::machine::{CheckpointWriter, Committed, Machine};
+use crate::folder::SystemFolder;
+use crate::machine::Nothing;
 use crate::state::{Applied, State};
 use crate::types::{Meta, Types};
-
-/// The suite proposes nothing, so this machine needs no state.
-struct Nothing;
-
-impl Machine for Nothing {
-    fn apply(&mut self, entries: &[Committed<'_>]) -> std::io::Result<Vec<Vec<u8>>> {
-        Ok(entries.iter().map(|_| Vec::new()).collect())
-    }
-
-    fn checkpoint(&self) -> CheckpointWriter {
-        Box::new(|_| Ok(()))
-    }
-
-    fn restore(&mut self, _from: &mut dyn std::io::Read) -> std::io::Result<()> {
-        Ok(())
-    }
-}
 
 fn state(checkpoints: CheckpointStore) -> State {
     State::new(Box::new(Nothing), Meta::default(), Arc::new(checkpoints), Arc::new(Applied::default()))
@@ -40,12 +23,10 @@ struct OnDisk(Limit);
 impl StoreBuilder<Types, LogStore, State, TempDir> for OnDisk {
     async fn build(&self) -> Result<(TempDir, LogStore, State), StorageError<Types>> {
         let dir = tempfile::tempdir().unwrap();
-        let (database, loaded) = Disk::open(&dir.path().join("log.redb"), 1).unwrap();
-        let (checkpoints, _) = CheckpointStore::open(dir.path(), None, &mut Nothing).unwrap();
-        let cache = LogCache::new(loaded.vote, loaded.committed, loaded.purged, loaded.last, self.0);
-        let cache = Arc::new(Mutex::new(cache));
-        let disk = Disk::run(database, Arc::clone(&cache)).unwrap();
-        Ok((dir, LogStore::new(cache, Some(Arc::new(disk))), state(checkpoints)))
+        let folder = Arc::new(SystemFolder(dir.path().to_owned()));
+        let (checkpoints, meta) = CheckpointStore::open(folder.clone(), None, &mut Nothing).unwrap();
+        let files = Inspected::read(folder, 1, 128).unwrap().open(&meta, Loss::Refused).unwrap();
+        Ok((dir, LogStore::on_disk(files, self.0).unwrap(), state(checkpoints)))
     }
 }
 
@@ -53,8 +34,7 @@ struct InMemory;
 
 impl StoreBuilder<Types, LogStore, State, ()> for InMemory {
     async fn build(&self) -> Result<((), LogStore, State), StorageError<Types>> {
-        let cache = LogCache::new(None, None, None, None, UNLIMITED);
-        Ok(((), LogStore::new(Arc::new(Mutex::new(cache)), None), state(CheckpointStore::in_memory())))
+        Ok(((), LogStore::in_memory(), state(CheckpointStore::in_memory())))
     }
 }
 

@@ -1,0 +1,217 @@
+//! Changes the files of the log. Every call blocks until its change is durable; after an error, none may follow.
+
+use std::collections::VecDeque;
+use std::io;
+use std::ops::Range;
+use std::sync::Arc;
+
+use openraft::EntryPayload;
+use parking_lot::Mutex;
+use tracing::warn;
+
+use super::index::Index;
+use super::manifest::{EndMark, Manifest, Repair};
+use super::record::{self, Position, Record, segment_name, segment_number};
+use super::scan::Scan;
+use crate::folder::{File, Folder, find};
+use crate::types::{Entry, LogId, Vote};
+
+/// How far a segment is filled with zeros ahead of the records. A sync within that space changes no metadata, and so does
+/// not wait for the journal of the file system.
+const AHEAD: u64 = 256 << 10;
+/// Zeros are written in small pieces, because the system caches a large write as one unit and visits all of it at a sync.
+static ZEROS: [u8; 16 << 10] = [0; 16 << 10];
+/// The most memory that is kept for encoding between two records.
+const BUFFER_MAX: usize = 256 << 10;
+
+/// The open log.
+pub(crate) struct Files {
+    pub(super) folder: Arc<dyn Folder>,
+    pub(super) manifest: Manifest,
+    pub(super) index: Arc<Mutex<Index>>,
+    /// The last entry and the committed position when the log was opened.
+    pub(super) found: (Option<LogId>, Option<LogId>),
+    active: Arc<dyn File>,
+    /// Where the next record goes.
+    end: Position,
+    /// The length of the active segment, zeros included.
+    allocated: u64,
+    segment_bytes: u64,
+    mark: EndMark,
+    buffer: Vec<u8>,
+    /// Purged segments, oldest first, with the value that their readers share.
+    garbage: VecDeque<(Range<u64>, Arc<()>)>,
+}
+
+impl Files {
+    /// Starts an empty log.
+    pub(super) fn create(folder: Arc<dyn Folder>, manifest: Manifest, segment_bytes: u64) -> io::Result<Self> {
+        let scan = Scan { end: manifest.start, ..Scan::default() };
+        let mut files = Self::resume(folder, manifest, scan, segment_bytes)?;
+        files.manifest.write(&*files.folder)?;
+        files.folder.sync()?;
+        Ok(files)
+    }
+
+    /// Continues after the records of a scan, and deletes all that follows them or is not in the manifest.
+    pub(super) fn resume(
+        folder: Arc<dyn Folder>,
+        manifest: Manifest,
+        scan: Scan,
+        segment_bytes: u64,
+    ) -> io::Result<Self> {
+        let Scan { index, last, committed, end, .. } = scan;
+        let name = segment_name(end.segment);
+        let active = find(&*folder, &name)?.map_or_else(|| folder.create(&name), Ok)?;
+        active.truncate(end.offset)?;
+        // The last record may be that of a process that was killed before its sync.
+        active.sync()?;
+        let mut mark = EndMark::open(&*folder, manifest.salt)?;
+        mark.set(end)?;
+        mark.sync()?;
+        for name in folder.list()? {
+            if segment_number(&name).is_some_and(|number| !(manifest.start.segment..=end.segment).contains(&number)) {
+                folder.remove(&name)?;
+            }
+        }
+        folder.sync()?;
+        Ok(Self {
+            folder,
+            manifest,
+            index: Arc::new(Mutex::new(index)),
+            found: (last, committed),
+            active,
+            end,
+            allocated: end.offset,
+            segment_bytes,
+            mark,
+            buffer: Vec::new(),
+            garbage: VecDeque::new(),
+        })
+    }
+
+    /// Appends consecutive entries with one sync.
+    pub(super) fn append(&mut self, entries: Vec<Entry>, committed: Option<LogId>) -> io::Result<()> {
+        let has_peers = entries.iter().rev().find_map(|entry| match &entry.payload {
+            EntryPayload::Membership(members) => Some(members.voter_ids().any(|id| id != self.manifest.node_id)),
+            _ => None,
+        });
+        if has_peers.is_some() && has_peers != self.manifest.has_peers {
+            self.update(|manifest| manifest.has_peers = has_peers)?;
+        }
+        self.write(&Record::Append { committed, entries })
+    }
+
+    pub(super) fn truncate_after(&mut self, keep: Option<LogId>) -> io::Result<()> {
+        self.write(&Record::TruncateAfter(keep))
+    }
+
+    pub(super) fn vote(&mut self, vote: Vote) -> io::Result<()> {
+        #[cfg(feature = "bugs")]
+        if crate::bugs::Bug::ForgottenVote.is_on() {
+            return Ok(());
+        }
+        self.update(|manifest| {
+            manifest.vote = Some(vote);
+            if vote.leader_id.node_id != manifest.node_id {
+                manifest.has_peers = Some(true);
+            }
+        })
+    }
+
+    /// Notes that the log lacks nothing any more.
+    pub(super) fn repaired(&mut self, has_peers: bool) -> io::Result<()> {
+        self.update(|manifest| (manifest.repair, manifest.has_peers) = (Repair::None, Some(has_peers)))
+    }
+
+    /// Removes the entries up to and including one. [`Self::delete_garbage`] frees their space.
+    pub(super) fn purge(&mut self, upto: LogId) -> io::Result<()> {
+        let (readers, start) = {
+            let mut index = self.index.lock();
+            (index.purge(upto.index + 1), index.first().map_or(self.end, |(_, start)| start))
+        };
+        let unused = self.manifest.start.segment..start.segment;
+        self.update(|manifest| {
+            manifest.purged = manifest.purged.max(Some(upto));
+            manifest.start_at(start);
+        })?;
+        self.garbage.push_back((unused, readers));
+        Ok(())
+    }
+
+    /// Deletes one purged segment, so that no write waits for many. Returns whether to call again.
+    pub(super) fn delete_garbage(&mut self) -> bool {
+        let unread = self.garbage.front_mut().filter(|(_, readers)| Arc::strong_count(readers) == 1);
+        let Some((segments, _)) = unread else { return false };
+        let Some(name) = segments.next().map(segment_name) else {
+            self.garbage.pop_front();
+            return true;
+        };
+        if let Err(error) = self.folder.remove(&name) {
+            let error = &error as &dyn std::error::Error;
+            warn!(file = name, error, "could not delete a purged log file; the next start tries again");
+        }
+        true
+    }
+
+    /// Stores the committed position and the exact end.
+    pub(super) fn close(&mut self, committed: Option<LogId>) -> io::Result<()> {
+        if committed != self.found.1 {
+            self.append(Vec::new(), committed)?;
+        }
+        self.mark.sync()
+    }
+
+    pub(super) fn update(&mut self, change: impl FnOnce(&mut Manifest)) -> io::Result<()> {
+        change(&mut self.manifest);
+        self.manifest.write(&*self.folder)
+    }
+
+    fn write(&mut self, record: &Record) -> io::Result<()> {
+        if self.end.offset >= self.segment_bytes {
+            self.start_segment()?;
+        }
+        let start = self.end;
+        record::encode(record, start.seed(self.manifest.salt), &mut self.buffer)?;
+        let bytes = self.buffer.len() as u64;
+        self.active.write_at(start.offset, &self.buffer)?;
+        self.end.offset += bytes;
+        if self.end.offset > self.allocated {
+            self.allocated = self.end.offset;
+            // For long records, writing everything twice costs more than the journal.
+            if bytes < AHEAD / 8 {
+                self.allocate()?;
+            }
+        }
+        #[cfg(feature = "bugs")]
+        if crate::bugs::Bug::LostSync.is_on() {
+            self.index.lock().add(record, start, bytes);
+            return Ok(());
+        }
+        self.active.sync()?;
+        self.mark.set(self.end)?;
+        self.index.lock().add(record, start, bytes);
+        if self.buffer.capacity() > BUFFER_MAX {
+            self.buffer = Vec::new();
+        }
+        Ok(())
+    }
+
+    fn allocate(&mut self) -> io::Result<()> {
+        let (wanted, piece) = ((self.allocated + AHEAD).min(self.segment_bytes), ZEROS.len() as u64);
+        while self.allocated < wanted {
+            let length = (piece - self.allocated % piece).min(wanted - self.allocated);
+            self.active.write_at(self.allocated, &ZEROS[..length as usize])?;
+            self.allocated += length;
+        }
+        Ok(())
+    }
+
+    fn start_segment(&mut self) -> io::Result<()> {
+        let Position { segment, offset } = self.end;
+        self.active = self.folder.create(&segment_name(segment + 1))?;
+        self.folder.sync()?;
+        (self.end, self.allocated) = (Position { segment: segment + 1, offset: 0 }, 0);
+        self.update(|manifest| manifest.sealed.push(offset))
+    }
+}

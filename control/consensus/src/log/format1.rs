@@ -1,0 +1,180 @@
+//! Converts the log from and to format 1, the redb database of release 0.3.0.
+//!
+//! The file of the database decides which format counts. A conversion writes the other format completely and then
+//! replaces that file by a rename, so it may be interrupted anywhere. In format 2 the file is a note: release 0.3.0 cannot
+//! open it, whereas it would start with an empty log if there were no such file.
+
+use std::io;
+use std::sync::Arc;
+
+use openraft::LogIdOptionExt as _;
+use redb::{Database, ReadableDatabase as _, ReadableTable, TableDefinition};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tracing::info;
+
+use super::files::Files;
+use super::manifest::{Manifest, Repair};
+use super::scan::{Rest, Scan};
+use crate::data_dir::{LOG, is_log_file};
+use crate::folder::{Folder, find};
+use crate::types::Entry;
+
+/// Log index → version byte, then the entry in postcard.
+const ENTRIES: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("log");
+/// Single values: version byte, then postcard.
+const META: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("meta");
+/// The first byte of every value.
+const VERSION: u8 = 1;
+
+const NOTE: &str = "The log of this data folder is in the files log-*. Keep this file: it stops Callboard 0.3.0, which \
+                    cannot read them.\nTo go back to 0.3.0, run `callboard data-dir downgrade` of the newer release.\n";
+/// No database is shorter than its first page.
+const DATABASE_MIN: u64 = 4096;
+/// The name of a note or a database until it is complete.
+const UNFINISHED: &str = "log-redb.new";
+/// How many bytes of entries are converted at a time.
+const STEP_BYTES: usize = 256 << 10;
+/// The page cache of redb.
+const CACHE_BYTES: usize = 1 << 20;
+
+/// What has the file name of the database.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Occupant {
+    None,
+    Note,
+    Database,
+}
+
+pub(crate) fn occupant(folder: &dyn Folder) -> io::Result<Occupant> {
+    Ok(match find(folder, LOG)?.map_or(Ok(0), |file| file.size())? {
+        0 => Occupant::None,
+        1..DATABASE_MIN => Occupant::Note,
+        _ => Occupant::Database,
+    })
+}
+
+/// Puts the note in the place of the database.
+pub(super) fn leave_note(folder: &dyn Folder) -> io::Result<()> {
+    let file = folder.create(UNFINISHED)?;
+    file.write_at(0, NOTE.as_bytes())?;
+    file.sync()?;
+    folder.rename(UNFINISHED, LOG)?;
+    folder.sync()
+}
+
+/// Converts the database to segments.
+pub(super) fn migrate(folder: &Arc<dyn Folder>, segment_bytes: u64) -> io::Result<()> {
+    let database = Database::builder().set_cache_size(CACHE_BYTES).open(folder.path().join(LOG)).map_err(failed)?;
+    let read = database.begin_read().map_err(failed)?;
+    let meta = read.open_table(META).map_err(failed)?;
+    let mut manifest = Manifest::new(get(&meta, "node_id")?.ok_or_else(|| invalid("it has no identity"))?);
+    (manifest.vote, manifest.purged) = (get(&meta, "vote")?, get(&meta, "purged")?);
+    if Manifest::read(&**folder)?.is_some_and(|other| other.node_id != manifest.node_id) {
+        return Err(invalid("it belongs to another node than the files log-*; remove the one or the others"));
+    }
+    // What an interrupted conversion left is outdated: release 0.3.0 may have run since.
+    delete_segments(&**folder)?;
+    let mut last = manifest.purged;
+    let mut files = Files::create(Arc::clone(folder), manifest, segment_bytes)?;
+    let (mut entries, mut bytes) = (Vec::new(), 0);
+    // An interrupted purge leaves earlier entries.
+    for row in read.open_table(ENTRIES).map_err(failed)?.range(last.next_index()..).map_err(failed)? {
+        let (_, value) = row.map_err(failed)?;
+        let entry: Entry = decode(value.value())?;
+        if entry.log_id.index != last.next_index() {
+            return Err(invalid(format!("entry {} is missing", last.next_index())));
+        }
+        last = Some(entry.log_id);
+        entries.push(entry);
+        bytes += value.value().len();
+        if bytes >= STEP_BYTES {
+            files.append(std::mem::take(&mut entries), None)?;
+            bytes = 0;
+        }
+    }
+    files.append(entries, get(&meta, "committed")?)?;
+    let written = Scan::read(&**folder, &files.manifest)?;
+    if (written.rest, written.last) != (Rest::Nothing, last) {
+        return Err(invalid("its converted copy cannot be read back"));
+    }
+    drop((meta, read, database));
+    leave_note(&**folder)?;
+    info!(folder = %folder.path().display(), "converted the log; `callboard data-dir downgrade` is the way back to 0.3.0");
+    Ok(())
+}
+
+/// Converts the segments to a database.
+pub(crate) fn downgrade(files: Files) -> io::Result<()> {
+    let Files { folder, manifest, index, found: (last, committed), .. } = files;
+    if manifest.repair != Repair::None {
+        return Err(io::Error::other("the log was damaged; run the server until it has been repaired"));
+    }
+    let file = folder.create(UNFINISHED)?;
+    let path = folder.path().join(UNFINISHED);
+    let database = Database::builder().set_cache_size(CACHE_BYTES).create(path).map_err(failed)?;
+    let write = database.begin_write().map_err(failed)?;
+    {
+        let mut meta = write.open_table(META).map_err(failed)?;
+        put(&mut meta, "node_id", Some(manifest.node_id))?;
+        put(&mut meta, "vote", manifest.vote)?;
+        put(&mut meta, "purged", manifest.purged)?;
+        put(&mut meta, "committed", committed)?;
+        let mut table = write.open_table(ENTRIES).map_err(failed)?;
+        let mut left = manifest.purged.next_index()..last.next_index();
+        while !left.is_empty() {
+            let view = index.lock().view(left.clone(), STEP_BYTES as u64);
+            for entry in view.read(&*folder, manifest.salt)? {
+                table.insert(entry.log_id.index, encode(&entry)?.as_slice()).map_err(failed)?;
+            }
+            left.start = view.entries.end;
+        }
+    }
+    write.commit().map_err(failed)?;
+    drop(database);
+    file.sync()?;
+    folder.rename(UNFINISHED, LOG)?;
+    delete_segments(&*folder)
+}
+
+/// Deletes the files of format 2, once the name of the database is durable.
+fn delete_segments(folder: &dyn Folder) -> io::Result<()> {
+    folder.sync()?;
+    folder.list()?.iter().filter(|name| is_log_file(name)).try_for_each(|name| folder.remove(name))?;
+    folder.sync()
+}
+
+fn encode(value: &impl Serialize) -> io::Result<Vec<u8>> {
+    postcard::to_extend(value, vec![VERSION]).map_err(io::Error::other)
+}
+
+fn decode<T: DeserializeOwned>(bytes: &[u8]) -> io::Result<T> {
+    match bytes.split_first() {
+        Some((&VERSION, rest)) => postcard::from_bytes(rest).map_err(invalid),
+        _ => Err(invalid("a value has an unknown format")),
+    }
+}
+
+fn get<T: DeserializeOwned>(
+    meta: &impl ReadableTable<&'static str, &'static [u8]>,
+    key: &str,
+) -> io::Result<Option<T>> {
+    meta.get(key).map_err(failed)?.map(|value| decode(value.value())).transpose()
+}
+
+fn put(
+    meta: &mut redb::Table<'_, &'static str, &'static [u8]>,
+    key: &str,
+    value: Option<impl Serialize>,
+) -> io::Result<()> {
+    let Some(value) = value else { return Ok(()) };
+    meta.insert(key, encode(&value)?.as_slice()).map(drop).map_err(failed)
+}
+
+fn invalid(reason: impl std::fmt::Display) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, format!("{LOG}: {reason}"))
+}
+
+fn failed(error: impl Into<redb::Error>) -> io::Error {
+    invalid(error.into())
+}

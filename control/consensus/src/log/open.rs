@@ -1,0 +1,176 @@
+//! Opens the log of a folder: creates or migrates it, and decides what to do about damage.
+//!
+//! | Damage | Consequence |
+//! | --- | --- |
+//! | before the newest checkpoint | the log begins after the checkpoint; nothing is lost |
+//! | later, with other voters | the log ends before the damage, and a leader sends the rest again |
+//! | later, on the only voter | the start is refused, until the operator accepts the loss |
+
+use std::io;
+use std::sync::Arc;
+
+use openraft::LogIdOptionExt as _;
+use tracing::{error, warn};
+
+use super::files::Files;
+use super::format1::{self, Occupant};
+use super::manifest::{COPIES, Manifest, Repair};
+use super::record::{Position, segment_name, segment_number};
+use super::scan::{Rest, Scan};
+use crate::data_dir::is_log_file;
+use crate::error::Error;
+use crate::folder::{Cursor, Folder, find};
+use crate::types::{LogId, Meta};
+
+/// The ending of the copies of what the last repair removed.
+const DAMAGED: &str = ".damaged";
+
+/// Whether entries may be removed that no other node can send again.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Loss {
+    Refused,
+    Accepted,
+}
+
+/// A log that has been read, but cannot be written yet.
+pub(crate) struct Inspected {
+    folder: Arc<dyn Folder>,
+    manifest: Manifest,
+    scan: Scan,
+    segment_bytes: u64,
+}
+
+impl Inspected {
+    /// Reads the log. `fresh_id` becomes the node's identity when there is no log yet. Blocks.
+    pub(crate) fn read(folder: Arc<dyn Folder>, fresh_id: u64, segment_bytes: u64) -> io::Result<Self> {
+        let occupant = format1::occupant(&*folder)?;
+        if occupant == Occupant::Database {
+            format1::migrate(&folder, segment_bytes)?;
+        }
+        let manifest = match Manifest::read(&*folder)? {
+            Some(manifest) => manifest,
+            None if occupant == Occupant::None && !has_records(&*folder)? => {
+                Files::create(Arc::clone(&folder), Manifest::new(fresh_id), segment_bytes)?.manifest
+            }
+            None => {
+                let reason = format!(
+                    "both {} are damaged or missing; empty the data folder, then let this server join its cluster again \
+                     or restore a snapshot",
+                    COPIES.join(" and ")
+                );
+                return Err(io::Error::new(io::ErrorKind::InvalidData, reason));
+            }
+        };
+        manifest.mend_copies(&*folder)?;
+        if occupant == Occupant::None {
+            format1::leave_note(&*folder)?;
+        }
+        let scan = Scan::read(&*folder, &manifest)?;
+        Ok(Self { folder, manifest, scan, segment_bytes })
+    }
+
+    pub(crate) fn node_id(&self) -> u64 {
+        self.manifest.node_id
+    }
+
+    pub(crate) fn purged(&self) -> Option<LogId> {
+        self.manifest.purged
+    }
+
+    pub(crate) fn is_damaged(&self) -> bool {
+        matches!(self.scan.rest, Rest::Damaged { .. })
+    }
+
+    /// Makes the log writable. `checkpoint` describes the newest intact checkpoint. Blocks.
+    pub(crate) fn open(mut self, checkpoint: &Meta, loss: Loss) -> Result<Files, Error> {
+        let folder = self.folder.path().to_owned();
+        let unusable = |source| Error::DataDir { path: folder.clone(), source };
+        let (path, offset) = (folder.join(segment_name(self.scan.end.segment)), self.scan.end.offset);
+        if self.is_damaged() && self.skip_damage(checkpoint.last_log_id).map_err(unusable)? {
+            warn!(path = %path.display(), offset, "the log is damaged in a part that a checkpoint replaces; check the disk");
+        }
+        let (path, offset) = (folder.join(segment_name(self.scan.end.segment)), self.scan.end.offset);
+        let intact = self.scan.last.index().max(checkpoint.last_log_id.index()).unwrap_or(0);
+        match self.scan.rest {
+            Rest::Nothing => {}
+            Rest::Interrupted => {
+                warn!(path = %path.display(), offset, "the log ends with an interrupted write; discarding it");
+            }
+            Rest::Damaged { .. } if self.has_peers(checkpoint) => {
+                error!(path = %path.display(), offset, intact, "the log is damaged; fetching the rest from the leader");
+                self.remove_damage(Repair::Truncating).map_err(unusable)?;
+            }
+            Rest::Damaged { .. } if loss == Loss::Accepted => {
+                warn!(path = %path.display(), offset, intact, "the log is damaged; discarding the rest");
+                self.remove_damage(Repair::None).map_err(unusable)?;
+            }
+            Rest::Damaged { .. } => return Err(Error::LogDamaged { path, offset, intact }),
+        }
+        self.resume().map_err(unusable)
+    }
+
+    fn has_peers(&self, checkpoint: &Meta) -> bool {
+        let in_checkpoint = || checkpoint.last_membership.voter_ids().any(|id| id != self.manifest.node_id);
+        self.manifest.repair != Repair::None || self.manifest.has_peers.unwrap_or_else(in_checkpoint)
+    }
+
+    /// Lets the log begin after the last damage behind which records continue a checkpoint. Returns whether there is one.
+    fn skip_damage(&mut self, checkpoint: Option<LogId>) -> io::Result<bool> {
+        let (mut manifest, mut rest, mut skipped) = (self.manifest.clone(), self.scan.rest, false);
+        manifest.purged = checkpoint;
+        while let (Rest::Damaged { resume: Some(resume) }, Some(_)) = (rest, checkpoint) {
+            manifest.start_at(resume);
+            let scan = Scan::read(&*self.folder, &manifest)?;
+            rest = scan.rest;
+            if scan.index.first().is_some_and(|(first, _)| first <= checkpoint.next_index()) {
+                (self.manifest, self.scan, skipped) = (manifest.clone(), scan, true);
+            }
+        }
+        if skipped {
+            self.manifest.write(&*self.folder)?;
+        }
+        Ok(skipped)
+    }
+
+    /// Lets the log end before the damage, and keeps the files from there on under other names.
+    fn remove_damage(&mut self, repair: Repair) -> io::Result<()> {
+        let (folder, Position { segment, .. }) = (&*self.folder, self.scan.end);
+        for name in folder.list()?.iter().filter(|name| is_log_file(name) && name.ends_with(DAMAGED)) {
+            folder.remove(name)?;
+        }
+        let name = segment_name(segment);
+        if let Some(file) = find(folder, &name)? {
+            let mut copy = Cursor { file: folder.create(&format!("{name}{DAMAGED}"))?, offset: 0 };
+            io::copy(&mut Cursor { file, offset: 0 }, &mut copy)?;
+        }
+        let later = segment + 1..=self.manifest.active();
+        self.manifest.sealed.truncate((segment - self.manifest.start.segment) as usize);
+        self.manifest.repair = repair;
+        self.manifest.write(folder)?;
+        for name in folder.list()?.iter().filter(|name| segment_number(name).is_some_and(|n| later.contains(&n))) {
+            folder.rename(name, &format!("{name}{DAMAGED}"))?;
+        }
+        Ok(())
+    }
+
+    fn resume(self) -> io::Result<Files> {
+        let keep = self.scan.committed.max(self.manifest.purged);
+        let mut files = Files::resume(self.folder, self.manifest, self.scan, self.segment_bytes)?;
+        if files.manifest.repair == Repair::Truncating {
+            // Entries that were not committed may have been replaced in the lost part, and contradict the checkpoint.
+            files.truncate_after(keep)?;
+            files.found.0 = keep;
+            files.update(|manifest| manifest.repair = Repair::Fetching)?;
+        }
+        Ok(files)
+    }
+}
+
+fn has_records(folder: &dyn Folder) -> io::Result<bool> {
+    for name in folder.list()?.iter().filter(|name| segment_number(name).is_some()) {
+        if folder.open(name)?.size()? > 0 {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}

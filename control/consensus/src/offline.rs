@@ -1,0 +1,48 @@
+//! Work on the data folder of a stopped node. Every function blocks.
+
+use std::io;
+use std::path::Path;
+
+use crate::checkpoint::CheckpointStore;
+use crate::data_dir::DataDir;
+use crate::error::Error;
+use crate::log::format1::{self, Occupant};
+use crate::log::{Inspected, Loss};
+use crate::machine::Nothing;
+use crate::options::Options;
+use crate::types::Meta;
+
+/// Converts the log to the format of release 0.3.0. Returns false if there is nothing to convert.
+///
+/// # Errors
+/// When the folder is missing, in use or unusable, or its log is damaged. This release can still open it.
+pub fn downgrade(path: &Path) -> Result<bool, Error> {
+    let Some((_lock, log, checkpoint)) = inspect(path)? else { return Ok(false) };
+    let files = log.open(&checkpoint, Loss::Refused)?;
+    format1::downgrade(files).map_err(|source| Error::DataDir { path: path.to_owned(), source })?;
+    Ok(true)
+}
+
+/// Lets a damaged log end before the damage, even if no other node has the rest. Returns false if there is no damage.
+///
+/// # Errors
+/// When the folder is missing, in use or unusable.
+pub fn truncate(path: &Path) -> Result<bool, Error> {
+    let Some((_lock, log, checkpoint)) = inspect(path)?.filter(|(_, log, _)| log.is_damaged()) else {
+        return Ok(false);
+    };
+    log.open(&checkpoint, Loss::Accepted).map(|_| true)
+}
+
+/// Locks a folder and reads its log; `None` if it has none in the present format.
+fn inspect(path: &Path) -> Result<Option<(DataDir, Inspected, Meta)>, Error> {
+    let unreadable = |source: io::Error| Error::ReadLog { path: path.to_owned(), source };
+    let dir = DataDir::open_existing(path)?;
+    let folder = dir.folder();
+    if format1::occupant(&*folder).map_err(unreadable)? != Occupant::Note {
+        return Ok(None);
+    }
+    let log = Inspected::read(folder.clone(), 0, Options::default().segment_bytes).map_err(unreadable)?;
+    let (_, checkpoint) = CheckpointStore::open(folder, log.purged().as_ref(), &mut Nothing)?;
+    Ok(Some((dir, log, checkpoint)))
+}

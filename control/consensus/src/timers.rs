@@ -1,0 +1,63 @@
+//! Lets the timers of the engine run only while they have something to do.
+//!
+//! The engine looks at its clock five times per heartbeat interval, in every role. Here a leader without other members has
+//! no timer, another leader wakes once per heartbeat, and a follower switches the engine's clock on only when the lease of
+//! its leader is over, before which it would not call an election anyway.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use openraft::ServerState;
+use openraft::async_runtime::WatchReceiver as _;
+use parking_lot::Mutex;
+use tokio::time::{Instant, sleep_until};
+
+use crate::options::Options;
+use crate::state::Engine;
+
+/// Until when this node calls no election; clones share it.
+#[derive(Clone)]
+pub(crate) struct QuietUntil(Arc<Mutex<Instant>>);
+
+impl QuietUntil {
+    pub(crate) fn new(until: Instant) -> Self {
+        Self(Arc::new(Mutex::new(until)))
+    }
+
+    /// Notes a message of the leader.
+    pub(crate) fn extend(&self, lease: Duration) {
+        *self.0.lock() = Instant::now() + lease;
+    }
+}
+
+/// Runs until the engine stops.
+pub(crate) async fn run(engine: Engine, options: Arc<Options>, quiet: QuietUntil) {
+    let mut server = engine.server_metrics();
+    let (mut ticking, mut heartbeat) = (false, Instant::now());
+    loop {
+        let (leads, alone) = {
+            let server = server.borrow_and_update();
+            (server.state == ServerState::Leader, server.membership_config.nodes().all(|(id, _)| *id == server.id))
+        };
+        let (now, quiet_until) = (Instant::now(), *quiet.0.lock());
+        let may_elect = !leads && now >= quiet_until;
+        if std::mem::replace(&mut ticking, may_elect) != may_elect {
+            engine.runtime_config().tick(may_elect);
+        }
+        if leads && !alone && now >= heartbeat {
+            heartbeat = now + options.heartbeat;
+            if engine.trigger().heartbeat().await.is_err() {
+                return;
+            }
+        }
+        let next = match (leads, may_elect) {
+            (true, _) => heartbeat,
+            (false, true) => now + options.election_max,
+            (false, false) => quiet_until,
+        };
+        tokio::select! {
+            changed = server.changed() => if changed.is_err() { return },
+            () = sleep_until(next), if !(leads && alone) => {}
+        }
+    }
+}
