@@ -42,6 +42,8 @@ pub struct Identity {
     pub http_port: i32,
     /// The bound DNS port; -1 if DNS is off.
     pub dns_port: i32,
+    /// The gRPC ports without and with TLS; -1 if they are off.
+    pub grpc_ports: (i32, i32),
     /// The server port, as shown to clients.
     pub server_port: u16,
     /// The gossip port, as shown to clients.

@@ -8,10 +8,11 @@
 //! - [`registry`], the pure, deterministic state. Its changes wake blocked readers through [`watch`].
 //! - [`check`] runs health checks, [`session`] expires sessions, [`connect`] is the certificate authority of the mesh,
 //!   [`event`] delivers user events, [`exec`] runs remote commands where the settings allow it.
+//! - [`change_log`] records what changed lately, [`explain`] says whom a client would call, `traffic` who calls whom.
 //! - [`query`] evaluates prepared queries, [`gateway`] finds the services behind gateways, [`snapshot`] reads and
 //!   writes archives of a registry.
 //! - `mask` hides secrets in texts that are shown, `printable` escapes control characters, `private_files` writes files
-//!   that only their owner can read.
+//!   that only their owner can read, `text_encoding` decodes the text of files.
 //! - [`local_state`] keeps what is registered with this agent, and writes it again when the registry lost it.
 //! - [`config_services`] registers services from configuration files, [`reload`] reads the files again, [`log_stream`]
 //!   serves the log over HTTP, [`tls`] holds certificates, [`telemetry`] metrics.
@@ -23,6 +24,7 @@
 pub mod command_line {}
 
 pub mod acl;
+pub mod change_log;
 pub mod check;
 mod child_process;
 pub mod cli;
@@ -36,7 +38,10 @@ pub mod dns;
 pub mod error;
 pub mod event;
 pub mod exec;
+pub mod explain;
 pub mod gateway;
+#[cfg(test)]
+mod generated_page;
 pub mod host_info;
 pub mod http;
 pub mod identity;
@@ -56,9 +61,12 @@ pub mod session;
 mod settings;
 pub mod snapshot;
 pub mod telemetry;
+mod text_encoding;
 mod timings;
 pub mod tls;
+mod traffic;
 mod ttl_timers;
 pub mod watch;
+pub mod xds;
 
 pub use error::Error;

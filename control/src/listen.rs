@@ -25,6 +25,10 @@ pub struct Listeners {
     pub http: Vec<HttpListener>,
     /// HTTPS.
     pub https: Vec<TcpListener>,
+    /// gRPC, without and with TLS.
+    pub grpc: Vec<TcpListener>,
+    /// The same with TLS.
+    pub grpc_tls: Vec<TcpListener>,
     /// DNS over UDP and TCP, on one port each.
     pub dns: Vec<(UdpSocket, TcpListener)>,
     /// Requests from other control nodes.
@@ -57,7 +61,9 @@ impl Listeners {
             }
             bound => bound?,
         };
-        let mut listeners = Listeners { http: Vec::new(), https: Vec::new(), dns: Vec::new(), rpc, gossip };
+        let (grpc, grpc_tls) = (listen_if_free(&config.net.grpc), listen_if_free(&config.net.grpc_tls));
+        let (http, https, dns) = (Vec::new(), Vec::new(), Vec::new());
+        let mut listeners = Listeners { http, https, grpc, grpc_tls, dns, rpc, gossip };
         for address in &config.net.http {
             let failed = |source| Error::Bind { what: "HTTP", address: address.clone(), source };
             listeners.http.push(match address {
@@ -101,6 +107,15 @@ impl Listeners {
         self.https.first().map(TcpListener::local_addr).transpose()
     }
 
+    /// The first addresses of gRPC, without and with TLS.
+    ///
+    /// # Errors
+    /// If a socket cannot be used.
+    pub fn grpc_addresses(&self) -> io::Result<(Option<SocketAddr>, Option<SocketAddr>)> {
+        let first = |listeners: &[TcpListener]| listeners.first().map(TcpListener::local_addr).transpose();
+        Ok((first(&self.grpc)?, first(&self.grpc_tls)?))
+    }
+
     /// The first address of DNS.
     ///
     /// # Errors
@@ -108,6 +123,20 @@ impl Listeners {
     pub fn dns_address(&self) -> io::Result<Option<SocketAddr>> {
         self.dns.first().map(|(_, tcp)| tcp.local_addr()).transpose()
     }
+}
+
+/// Listens for gRPC on the addresses that are free. The node starts without the others, because configurations for releases
+/// before 0.4.0 name ports that were not opened, and several development nodes have the same default.
+fn listen_if_free(addresses: &[SocketAddr]) -> Vec<TcpListener> {
+    let open = |address: &SocketAddr| match listen(*address) {
+        Ok(listener) => Some(listener),
+        Err(error) => {
+            let error = &error as &dyn std::error::Error;
+            warn!(%address, error, "gRPC (xDS) is not served here, because the port cannot be opened");
+            None
+        }
+    };
+    addresses.iter().filter_map(open).collect()
 }
 
 /// Listens with a backlog that is large enough for all clients to reconnect at once.

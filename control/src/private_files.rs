@@ -20,6 +20,8 @@ const OWN: [&str; 11] = [
     "local-state",
 ];
 const OWN_PREFIX: &str = "state-";
+/// The endings of the files `log-*` of the Raft log.
+const LOG_ENDINGS: [&str; 3] = [".wal", ".meta", ".wal.damaged"];
 /// The folder for a log that was set aside, as `callboard-consensus` names it.
 const OUTDATED: &str = "outdated";
 
@@ -67,7 +69,8 @@ pub(crate) fn secure_data_folder(folder: &Path) -> io::Result<()> {
         let name = entry.file_name();
         // A file is replaced by writing `name.new` first.
         let is_own = |name: &str| {
-            OWN.contains(&name) || name.starts_with(OWN_PREFIX) || name.ends_with(".new") || name == OUTDATED
+            let is_log = name.starts_with("log-") && LOG_ENDINGS.iter().any(|ending| name.ends_with(ending));
+            is_log || OWN.contains(&name) || name.starts_with(OWN_PREFIX) || name.ends_with(".new") || name == OUTDATED
         };
         let own = name.to_str().is_some_and(is_own);
         if own && entry.file_type()?.is_file() {

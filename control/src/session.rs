@@ -19,6 +19,8 @@ use crate::ttl_timers::TtlTimers;
 /// A session expires after this many times its TTL, as with Consul. A renewal may be on its way, and clients configure
 /// half of the time that they need.
 const TTL_FACTOR: u32 = 2;
+/// The most expiries in one log entry.
+const EXPIRIES_MAX: usize = 512;
 
 /// Limits on sessions.
 #[derive(Debug, Clone, Copy)]
@@ -98,6 +100,10 @@ impl Sessions {
 
     /// Restarts the timer of every session.
     fn start_all(&self, registry: &Registry) {
+        #[cfg(feature = "bugs")]
+        if callboard_consensus::bugs::Bug::EarlyExpiry.is_on() {
+            return;
+        }
         let mut timers = self.shared.timers.lock();
         registry.sessions().for_each(|session| start(&mut timers, session));
     }
@@ -107,15 +113,11 @@ impl Sessions {
         let due = self.shared.timers.lock().due(Instant::now());
         let cluster = &self.shared.cluster;
         // Proposed together, so that many expiries share one log entry.
-        let ends = due.into_iter().map(|id| async move {
-            let ended = if leads {
-                cluster.propose(Command::SessionDestroy { id: id.clone() }).await.map(|_| ())
-            } else {
-                Err(Error::NoLeader)
-            };
-            (id, ended)
+        let ends = due.chunks(EXPIRIES_MAX).map(|ids| async move {
+            let commands: Vec<_> = ids.iter().map(|id| Command::SessionDestroy { id: id.clone() }).collect();
+            (ids, if leads { cluster.propose_as_leader(&commands).await } else { Err(Error::NoLeader) })
         });
-        for (id, ended) in futures_util::future::join_all(ends).await {
+        for (ids, ended) in futures_util::future::join_all(ends).await {
             let Err(error) = ended else { continue };
             if leads {
                 warn!(
@@ -123,7 +125,8 @@ impl Sessions {
                     "could not delete an expired session; its TTL starts again"
                 );
             }
-            if let Some(session) = cluster.registry().session(&id) {
+            let registry = cluster.registry();
+            for session in ids.iter().filter_map(|id| registry.session(id)) {
                 start(&mut self.shared.timers.lock(), session);
             }
         }

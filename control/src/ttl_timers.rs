@@ -56,6 +56,16 @@ impl<K: Clone + Ord + Hash> TtlTimers<K> {
         Some(if late { Renewal::Late } else { Renewal::InTime })
     }
 
+    /// Lets a running timer fire now.
+    pub(crate) fn expire(&mut self, key: &K, now: Instant) {
+        if let Some(deadline) = self.by_key.get_mut(key)
+            && self.queue.remove(&(deadline.at, key.clone()))
+        {
+            deadline.at = now;
+            self.queue.insert((now, key.clone()));
+        }
+    }
+
     /// Removes a timer.
     pub(crate) fn remove(&mut self, key: &K) {
         if let Some(deadline) = self.by_key.remove(key) {
@@ -91,7 +101,7 @@ impl<K: Clone + Ord + Hash> TtlTimers<K> {
         self.by_key.contains_key(key)
     }
 
-    /// The number of timers.
+    #[cfg(test)]
     pub(crate) fn len(&self) -> usize {
         self.by_key.len()
     }

@@ -26,6 +26,8 @@ struct Shared {
     /// Slots to wake, and whether there are any.
     due: Mutex<Vec<Arc<Slot>>>,
     dirty: Notify,
+    /// Remembers one change for the task that follows them all.
+    any: Notify,
     wakeups: AtomicU64,
 }
 
@@ -83,6 +85,7 @@ impl Hub {
         if touched.is_empty() {
             return;
         }
+        self.shared.any.notify_one();
         let mut due = Vec::new();
         {
             let slots = self.shared.slots.lock();
@@ -98,11 +101,17 @@ impl Hub {
 
     /// Wakes all readers: the whole state was replaced.
     pub fn abandon(&self) {
+        self.shared.any.notify_one();
         let all = {
             let slots = self.shared.slots.lock();
             slots.by_topic.values().chain(slots.prefixes.values()).cloned().collect()
         };
         self.shared.wake(all);
+    }
+
+    /// Waits until anything has changed since the last return. Only one task may wait: a second one would miss changes.
+    pub async fn any_change(&self) {
+        self.shared.any.notified().await;
     }
 
     /// How many readers were woken since the start.

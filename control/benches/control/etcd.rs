@@ -1,17 +1,18 @@
-//! etcd for comparison: a process with one member, and a client for its protocol, gRPC over HTTP/2.
+//! etcd for comparison: a process for each member, and a client for its protocol, gRPC over HTTP/2.
 //!
 //! The client is as simple as the one for HTTP/1.1: it encodes two protobuf fields by hand, and uses eight connections
 //! with many concurrent requests each, as etcd's own benchmark recommends.
 
 use std::net::SocketAddr;
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use bytes::{BufMut as _, Bytes, BytesMut};
 use h2::client::SendRequest;
 use http::{Request, Uri};
 use tempfile::TempDir;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
 use crate::needs::program;
@@ -28,33 +29,57 @@ pub(crate) struct Etcd {
 }
 
 impl Etcd {
-    pub(crate) async fn start() -> Result<Etcd> {
+    /// Starts a cluster. The leader comes first.
+    pub(crate) async fn cluster(size: usize) -> Result<Vec<Etcd>> {
         program("etcd", "etcd-server")?;
-        let dir = folder()?;
-        let (client, peer) = (free_port()?, free_port()?);
+        let peers = (0..size).map(|_| free_port()).collect::<Result<Vec<u16>>>()?;
+        let all: Vec<String> = peers.iter().map(|peer| format!("bench-{peer}=http://127.0.0.1:{peer}")).collect();
+        let mut members = peers.iter().map(|peer| Etcd::spawn(*peer, &all.join(","))).collect::<Result<Vec<_>>>()?;
+        for at in 0..size {
+            tokio::time::timeout(START_MAX, members[at].wait_until_serving())
+                .await
+                .context("etcd does not respond")??;
+            if members[at].leads().await? {
+                members.swap(0, at);
+            }
+        }
+        ensure!(members[0].leads().await?, "etcd has no leader");
+        Ok(members)
+    }
+
+    fn spawn(peer: u16, cluster: &str) -> Result<Etcd> {
+        let (dir, client) = (folder()?, free_port()?);
         let (client_url, peer_url) = (format!("http://127.0.0.1:{client}"), format!("http://127.0.0.1:{peer}"));
         let child = Command::new("etcd")
-            .args(["--name", "bench", "--log-level", "error", "--data-dir"])
+            .args(["--name", &format!("bench-{peer}"), "--log-level", "error", "--data-dir"])
             .arg(dir.path().join("data"))
             .args(["--listen-client-urls", &client_url, "--advertise-client-urls", &client_url])
             .args(["--listen-peer-urls", &peer_url, "--initial-advertise-peer-urls", &peer_url])
-            .args(["--initial-cluster", &format!("bench={peer_url}")])
+            .args(["--initial-cluster", cluster])
             .stdout(Stdio::null())
             .stderr(Stdio::null())
             .spawn()
             .context("starting etcd")?;
-        let mut etcd = Etcd { child, address: SocketAddr::from(([127, 0, 0, 1], client)), _dir: dir };
-        let begun = Instant::now();
+        Ok(Etcd { child, address: SocketAddr::from(([127, 0, 0, 1], client)), _dir: dir })
+    }
+
+    async fn wait_until_serving(&mut self) -> Result<()> {
         loop {
-            if let Ok(mut channel) = Channel::open(etcd.address).await
+            if let Ok(mut channel) = Channel::open(self.address).await
                 && channel.put(b"ready", b"yes").await.is_ok()
             {
-                return Ok(etcd);
+                return Ok(());
             }
-            ensure!(etcd.child.try_wait()?.is_none(), "etcd exited at its start");
-            ensure!(begun.elapsed() < START_MAX, "etcd does not respond");
+            ensure!(self.child.try_wait()?.is_none(), "etcd exited at its start");
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
+    }
+
+    async fn leads(&self) -> Result<bool> {
+        let (mut stream, mut metrics) = (TcpStream::connect(self.address).await?, String::new());
+        stream.write_all(b"GET /metrics HTTP/1.0\r\nHost: 127.0.0.1\r\n\r\n").await?;
+        stream.read_to_string(&mut metrics).await?;
+        Ok(metrics.lines().any(|line| line == "etcd_server_is_leader 1"))
     }
 
     pub(crate) fn pid(&self) -> u32 {

@@ -1,23 +1,31 @@
 //! Throughput, latency and memory of the control node: `cargo bench -p callboard-control --bench control`.
 //!
-//! Arguments after `--` select parts by name (`kv health get watch streams dns memory restart agents`); `--rounds N` and `--seconds N`
+//! Arguments after `--` select parts by name (see [`PARTS`]); `--rounds N` and `--seconds N`
 //! set the number and the duration of the rounds (3 and 3). Load generator and server share the machine. Compared
 //! measurements alternate, and the median round is printed, so that other processes affect both alike. Missing programs
 //! (`etcd`, `wrk`, `dnsperf`) are installed as Debian packages; all traffic is on loopback.
 #![allow(clippy::print_stdout, reason = "a benchmark prints its figures")]
 
 mod agents;
+mod bare;
+mod churn;
 mod client;
 mod etcd;
+mod idle;
 mod memory;
 mod needs;
 mod node;
 mod puts;
 mod reads;
+mod registrations;
 mod restart;
+mod scale;
+mod scale_watchers;
+mod sidecar;
 mod streams;
 mod table;
 mod watchers;
+mod xds;
 
 use std::time::Duration;
 
@@ -32,7 +40,10 @@ struct Effort {
     time: Duration,
 }
 
-const PARTS: [&str; 9] = ["kv", "health", "get", "watch", "streams", "dns", "memory", "restart", "agents"];
+const PARTS: [&str; 16] = [
+    "kv", "kv3", "idle", "scale", "health", "get", "watch", "streams", "sidecar", "register", "churn", "dns", "memory",
+    "restart", "agents", "xds",
+];
 
 fn main() -> Result<()> {
     let mut effort = Effort { rounds: 3, time: Duration::from_secs(3) };
@@ -57,7 +68,16 @@ fn main() -> Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let mut table = Table::default();
     if wants("kv") {
-        runtime.block_on(puts::measure(&mut table, effort))?;
+        runtime.block_on(puts::measure(&mut table, effort, 1))?;
+    }
+    if wants("kv3") {
+        runtime.block_on(puts::measure(&mut table, effort, 3))?;
+    }
+    if wants("idle") {
+        runtime.block_on(idle::measure(&mut table))?;
+    }
+    if wants("scale") {
+        runtime.block_on(scale::measure(&mut table, effort))?;
     }
     if wants("health") || wants("get") {
         runtime.block_on(reads::http(&mut table, effort, wants("health"), wants("get")))?;
@@ -67,6 +87,15 @@ fn main() -> Result<()> {
     }
     if wants("streams") {
         runtime.block_on(streams::measure(&mut table, effort))?;
+    }
+    if wants("sidecar") {
+        runtime.block_on(sidecar::measure(&mut table, effort))?;
+    }
+    if wants("register") {
+        runtime.block_on(registrations::measure(&mut table, effort))?;
+    }
+    if wants("churn") {
+        runtime.block_on(churn::measure(&mut table, effort))?;
     }
     if wants("dns") {
         runtime.block_on(reads::dns(&mut table, effort))?;
@@ -79,6 +108,9 @@ fn main() -> Result<()> {
     }
     if wants("agents") {
         runtime.block_on(agents::measure(&mut table))?;
+    }
+    if wants("xds") {
+        runtime.block_on(xds::measure(&mut table))?;
     }
     println!("{table}");
     Ok(())

@@ -29,6 +29,7 @@ pub(crate) struct Node {
     child: Child,
     pub(crate) http: SocketAddr,
     pub(crate) dns: SocketAddr,
+    pub(crate) grpc: SocketAddr,
     config: PathBuf,
     dir: TempDir,
 }
@@ -36,21 +37,56 @@ pub(crate) struct Node {
 impl Node {
     /// Starts a node with an empty data folder, which accepts as many connections as the load requires.
     pub(crate) async fn start() -> Result<Node> {
+        let mut node = Node::spawn(r#""node_name": "bench", "bootstrap": true"#, 0, 0)?;
+        node.wait_until_serving().await?;
+        Ok(node)
+    }
+
+    /// Starts a cluster of such nodes. The leader comes first.
+    pub(crate) async fn cluster(size: usize) -> Result<Vec<Node>> {
+        if size == 1 {
+            return Ok(vec![Node::start().await?]);
+        }
+        let ports = (0..size).map(|_| free_port()).collect::<Result<Vec<u16>>>()?;
+        let mut nodes = Vec::new();
+        for port in &ports {
+            let others: Vec<_> =
+                ports.iter().filter(|other| *other != port).map(|port| format!("127.0.0.1:{port}")).collect();
+            let role = format!(
+                r#""node_name": "bench-{port}", "bootstrap_expect": {size}, "retry_join": {others:?}, "retry_interval": "1s""#
+            );
+            nodes.push(Node::spawn(&role, free_port()?, *port)?);
+        }
+        for at in 0..size {
+            nodes[at].wait_until_serving().await?;
+            if nodes[at].raft_statistic("state").await? == "Leader" {
+                nodes.swap(0, at);
+            }
+        }
+        Ok(nodes)
+    }
+
+    /// A value of `Stats.raft` in `/v1/agent/self`.
+    pub(crate) async fn raft_statistic(&self, name: &str) -> Result<String> {
+        let mut connection = Connection::open(self.http).await?;
+        let own: serde_json::Value = serde_json::from_slice(connection.get("/v1/agent/self").await?.body)?;
+        Ok(own["Stats"]["raft"][name].as_str().with_context(|| format!("no statistic {name}"))?.to_owned())
+    }
+
+    fn spawn(role: &str, server: u16, gossip: u16) -> Result<Node> {
         let dir = folder()?;
         let config = dir.path().join("config.json");
-        let (http, dns) = (free_port()?, free_port()?);
+        let (http, dns, grpc) = (free_port()?, free_port()?, free_port()?);
         let settings = format!(
-            r#"{{"data_dir": {:?}, "node_name": "bench", "server": true, "bootstrap": true,
-                "ports": {{"http": {http}, "dns": {dns}, "server": 0, "serf_lan": 0}},
+            r#"{{"data_dir": {:?}, "server": true, {role},
+                "ports": {{"http": {http}, "dns": {dns}, "grpc": {grpc}, "server": {server}, "serf_lan": {gossip}}},
                 "limits": {{"http_max_conns_per_client": 100000}}, "bind_addr": "127.0.0.1", "log_level": "warn"}}"#,
             dir.path().join("data")
         );
         std::fs::write(&config, settings)?;
         let child = run(&config)?;
         let at = |port| SocketAddr::from((Ipv4Addr::LOCALHOST, port));
-        let mut node = Node { child, http: at(http), dns: at(dns), config, dir };
-        node.wait_until_serving().await?;
-        Ok(node)
+        Ok(Node { child, http: at(http), dns: at(dns), grpc: at(grpc), config, dir })
     }
 
     /// Waits until the node answers a default read, and returns the time this took.

@@ -34,31 +34,39 @@ struct Round {
     client_us: f64,
 }
 
-pub(crate) async fn measure(table: &mut Table, effort: Effort) -> Result<()> {
-    let node = Node::start().await?;
-    let etcd = Etcd::start().await?;
+/// Measures clusters of `size` servers. Writes go to the leader; the processor time is that of all servers.
+pub(crate) async fn measure(table: &mut Table, effort: Effort, size: usize) -> Result<()> {
+    let (nodes, members) = (Node::cluster(size).await?, Etcd::cluster(size).await?);
+    let (node, etcd) = (&nodes[0], &members[0]);
+    let our_pids: Vec<u32> = nodes.iter().map(Node::pid).collect();
+    let their_pids: Vec<u32> = members.iter().map(Etcd::pid).collect();
+    let title = if size == 1 { "KV put".to_owned() } else { format!("KV put, {size} nodes") };
     let mut floors = Vec::new();
     let mut ours: [Vec<Round>; 4] = Default::default();
     let mut theirs: [Vec<Round>; 4] = Default::default();
     for _ in 0..effort.rounds {
         floors.push(disk_floor(node.dir(), Duration::from_secs(1))?);
         for (place, &writers) in WRITERS.iter().enumerate() {
-            ours[place].push(round(Server::Ours(node.http), node.pid(), writers, effort.time).await?);
-            theirs[place].push(round(Server::Etcd(etcd.address()), etcd.pid(), writers, effort.time).await?);
+            ours[place].push(round(Server::Ours(node.http), &our_pids, writers, effort.time).await?);
+            theirs[place].push(round(Server::Etcd(etcd.address()), &their_pids, writers, effort.time).await?);
         }
     }
     table.add("disk: 4 KiB append + fdatasync, serial", "1/s", floors, Aim::None);
     for (place, writers) in WRITERS.iter().enumerate() {
         let take = |rounds: &[Round], get: fn(&Round) -> f64| rounds.iter().map(get).collect::<Vec<_>>();
         let (ours, theirs) = (&ours[place], &theirs[place]);
-        let aim = if *writers >= 16 { Aim::Times(2.0) } else { Aim::None };
+        let (aim, cpu_aim) = match (size, writers) {
+            (1, 1) => (Aim::Times(1.2), Aim::AtMost(200.0)),
+            (1, _) | (_, 64..) => (Aim::Times(2.0), Aim::None),
+            _ => (Aim::None, Aim::None),
+        };
         let mut row = |name: &str, unit, get: fn(&Round) -> f64, aim| {
-            table.beside(format!("KV put, {writers} writers{name}"), unit, take(ours, get), take(theirs, get), aim);
+            table.beside(format!("{title}, {writers} writers{name}"), unit, take(ours, get), take(theirs, get), aim);
         };
         row("", "1/s", |round| round.per_second, aim);
         row(": p50", "ms", |round| round.p50_ms, Aim::None);
         row(": p99", "ms", |round| round.p99_ms, Aim::None);
-        row(": server CPU", "us/put", |round| round.server_us, Aim::None);
+        row(": server CPU", "us/put", |round| round.server_us, cpu_aim);
         row(": client CPU", "us/put", |round| round.client_us, Aim::None);
     }
     Ok(())
@@ -70,7 +78,8 @@ enum Server {
     Etcd(SocketAddr),
 }
 
-async fn round(server: Server, pid: u32, writers: usize, time: Duration) -> Result<Round> {
+async fn round(server: Server, pids: &[u32], writers: usize, time: Duration) -> Result<Round> {
+    let server_cpu = || pids.iter().map(|pid| cpu(*pid)).sum::<Result<Duration>>();
     let stop = Rc::new(Cell::new(false));
     let tasks = LocalSet::new();
     let mut channels = Vec::new();
@@ -97,7 +106,7 @@ async fn round(server: Server, pid: u32, writers: usize, time: Duration) -> Resu
             anyhow::Ok(times)
         }));
     }
-    let (begun, server_before, client_before) = (Instant::now(), cpu(pid)?, cpu(std::process::id())?);
+    let (begun, server_before, client_before) = (Instant::now(), server_cpu()?, cpu(std::process::id())?);
     let mut times = tasks
         .run_until(async {
             tokio::time::sleep(time).await;
@@ -118,7 +127,7 @@ async fn round(server: Server, pid: u32, writers: usize, time: Duration) -> Resu
         per_second: puts / taken.as_secs_f64(),
         p50_ms: percentile(0.5),
         p99_ms: percentile(0.99),
-        server_us: (cpu(pid)?.saturating_sub(server_before)).as_secs_f64() * 1e6 / puts,
+        server_us: (server_cpu()?.saturating_sub(server_before)).as_secs_f64() * 1e6 / puts,
         client_us: (cpu(std::process::id())?.saturating_sub(client_before)).as_secs_f64() * 1e6 / puts,
     })
 }

@@ -1,21 +1,25 @@
 //! Reads per second: the health of a service with ten instances and a key, measured with `wrk`, and SRV records,
 //! measured with `dnsperf`.
 //!
-//! Both load generators use one thread, on the same processors as the server.
+//! Both load generators use one thread, on the same processors as the server. The processor time of a read stands beside
+//! that of a bare hyper server that sends the same bytes.
+
+use std::net::SocketAddr;
 
 use anyhow::{Context as _, Result, ensure};
 
-use crate::Effort;
 use crate::client::Connection;
-use crate::needs::{output, program};
+use crate::needs::{cpu, output, program};
 use crate::node::Node;
 use crate::table::{Aim, Table};
+use crate::{Effort, bare};
 
-/// The rates and 99th percentiles of the rounds.
+/// The rates, 99th percentiles and processor times of the rounds.
 #[derive(Default)]
 struct Rounds {
     per_second: Vec<f64>,
     p99_ms: Vec<f64>,
+    cpu_us: Vec<f64>,
 }
 
 pub(crate) async fn http(table: &mut Table, effort: Effort, health: bool, get: bool) -> Result<()> {
@@ -33,23 +37,28 @@ pub(crate) async fn http(table: &mut Table, effort: Effort, health: bool, get: b
     if get {
         asked.push(("KV get of 256 B", "/v1/kv/bench/key", 62_314.0));
     }
-    let mut results: Vec<Rounds> = asked.iter().map(|_| Rounds::default()).collect();
-    for _ in 0..effort.rounds {
-        for ((_, path, _), rounds) in asked.iter().zip(&mut results) {
-            let (per_second, p99_ms) = wrk(&node, path, effort).await?;
-            rounds.per_second.push(per_second);
-            rounds.p99_ms.push(p99_ms);
+    // As many threads as the node has. Nothing else of this process runs meanwhile.
+    let runtime = tokio::runtime::Runtime::new()?;
+    for (name, path, aim) in asked {
+        let response = bare::record(node.http, path).await?;
+        let floor = runtime.spawn(async { bare::serve(response) }).await??;
+        let (mut ours, mut theirs) = (Rounds::default(), Rounds::default());
+        for _ in 0..effort.rounds {
+            wrk(&mut ours, node.pid(), node.http, path, effort).await?;
+            wrk(&mut theirs, std::process::id(), floor, path, effort).await?;
         }
+        table.add(format!("{name}, 32 connections"), "1/s", ours.per_second, Aim::AtLeast(aim));
+        table.add(format!("{name}: p99"), "ms", ours.p99_ms, Aim::None);
+        table.beside(format!("{name}: CPU"), "us", ours.cpu_us, theirs.cpu_us, Aim::AtMostTimes(1.25));
     }
-    for ((name, _, aim), rounds) in asked.into_iter().zip(results) {
-        table.add(format!("{name}, 32 connections"), "1/s", rounds.per_second, Aim::AtLeast(aim));
-        table.add(format!("{name}: p99"), "ms", rounds.p99_ms, Aim::None);
-    }
+    runtime.shutdown_background();
     Ok(())
 }
 
-async fn wrk(node: &Node, path: &str, effort: Effort) -> Result<(f64, f64)> {
-    let (time, url) = (format!("-d{}s", effort.time.as_secs()), format!("http://{}{path}", node.http));
+/// Adds a round against the server with this process id.
+async fn wrk(rounds: &mut Rounds, pid: u32, server: SocketAddr, path: &str, effort: Effort) -> Result<()> {
+    let (time, url) = (format!("-d{}s", effort.time.as_secs()), format!("http://{server}{path}"));
+    let before = cpu(pid)?;
     let text = output("wrk", &["-t1", "-c32", &time, "--latency", &url]).await?;
     ensure!(!text.contains("Non-2xx"), "{text}");
     let after = |label: &str| {
@@ -63,7 +72,11 @@ async fn wrk(node: &Node, path: &str, effort: Effort) -> Result<(f64, f64)> {
         p99 if p99.ends_with("ms") => (p99.trim_end_matches("ms"), 1.0),
         p99 => (p99.trim_end_matches('s'), 1e3),
     };
-    Ok((rate, number.parse::<f64>()? * scale))
+    let requests = text.lines().find_map(|line| line.split_once(" requests in ")).context("wrk printed no count")?.0;
+    rounds.cpu_us.push((cpu(pid)? - before).as_secs_f64() * 1e6 / requests.trim().parse::<f64>()?);
+    rounds.per_second.push(rate);
+    rounds.p99_ms.push(number.parse::<f64>()? * scale);
+    Ok(())
 }
 
 pub(crate) async fn dns(table: &mut Table, effort: Effort) -> Result<()> {

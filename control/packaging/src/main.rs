@@ -1,11 +1,12 @@
-//! Builds the Debian packages of the control node and the sidecar, with static programs that run on every distribution.
+//! Builds the Debian packages of the control node and the sidecar, with static programs that run on every distribution, and
+//! the folders of which their container images are built.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use clap::Parser;
 
 /// Build callboard.deb and callboard-sidecar.deb with static programs
@@ -23,6 +24,13 @@ struct Arguments {
     target: Option<String>,
 }
 
+/// The folders with the programs.
+struct Programs {
+    packed: PathBuf,
+    /// Programs that run on this machine, to print their manual pages and completion scripts.
+    native: PathBuf,
+}
+
 /// The content of a package.
 struct Package {
     /// The name of the package, of its program and of its unit.
@@ -35,8 +43,8 @@ struct Package {
     user: &'static str,
     /// What is deleted with `purge`.
     data: &'static str,
-    /// The arguments that print a completion script for bash, if the program can.
-    completion: Option<&'static [&'static str]>,
+    /// The container file.
+    container: &'static str,
 }
 
 const PACKAGES: [Package; 2] = [
@@ -47,7 +55,7 @@ const PACKAGES: [Package; 2] = [
         config: ("etc/callboard/control/callboard.hcl", include_str!("../debian/callboard.hcl")),
         user: "callboard",
         data: "/var/lib/callboard",
-        completion: Some(&["completion", "bash"]),
+        container: include_str!("../container/callboard.Containerfile"),
     },
     Package {
         name: "callboard-sidecar",
@@ -56,7 +64,7 @@ const PACKAGES: [Package; 2] = [
         config: ("etc/callboard/sidecar.toml", include_str!("../debian/sidecar.toml")),
         user: "",
         data: "",
-        completion: None,
+        container: include_str!("../container/sidecar.Containerfile"),
     },
 ];
 
@@ -69,16 +77,37 @@ const SCRIPTS: [(&str, &str); 3] = [
 
 fn main() -> Result<()> {
     let arguments = Arguments::parse();
-    let programs = match arguments.programs {
-        Some(folder) => folder,
-        None => build(arguments.target)?,
-    };
-    let architecture = output(Command::new("dpkg").arg("--print-architecture"))?;
+    let host = host()?;
+    let target = arguments.target.unwrap_or_else(|| host.clone());
+    let architecture = architecture_of(&target)?;
+    let packed = arguments.programs.map_or_else(|| build(&target), Ok)?;
+    let native = if architecture == architecture_of(&host)? { packed.clone() } else { build(&host)? };
+    let programs = Programs { packed, native };
     for package in &PACKAGES {
-        let path = package.assemble(&programs, architecture.trim(), &arguments.out)?;
+        let path = package.assemble(&programs, architecture, &arguments.out)?;
         print_path(&path);
     }
     Ok(())
+}
+
+/// The target of this machine.
+fn host() -> Result<String> {
+    let version = output(Command::new("rustc").arg("-vV"))?;
+    Ok(version.lines().find_map(|line| line.strip_prefix("host: ")).context("rustc names no host")?.to_owned())
+}
+
+/// Debian's name for the processor of a target.
+fn architecture_of(target: &str) -> Result<&str> {
+    Ok(match target.split('-').next().unwrap_or_default() {
+        "x86_64" => "amd64",
+        "aarch64" => "arm64",
+        "armv7" => "armhf",
+        "i686" => "i386",
+        "powerpc64le" => "ppc64el",
+        "riscv64gc" => "riscv64",
+        "s390x" => "s390x",
+        _ => bail!("no Debian architecture is known for {target}"),
+    })
 }
 
 #[expect(clippy::print_stdout, reason = "the result of the command")]
@@ -87,33 +116,29 @@ fn print_path(path: &Path) {
 }
 
 /// Builds static programs and returns their folder.
-fn build(target: Option<String>) -> Result<PathBuf> {
-    let host = || -> Result<String> {
-        let version = output(Command::new("rustc").arg("-vV"))?;
-        let host = version.lines().find_map(|line| line.strip_prefix("host: ")).context("rustc names no host")?;
-        Ok(host.to_owned())
-    };
-    let target = target.map_or_else(host, Ok)?;
+fn build(target: &str) -> Result<PathBuf> {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let mut command = Command::new(cargo);
     command.args(["build", "--release", "--bins", "--package", "callboard-control", "--package", "callboard-sidecar"]);
     // With an explicit target, the flags do not apply to build scripts and procedural macros, which must be dynamic.
-    command.args(["--target", &target]).env("RUSTFLAGS", "-C target-feature=+crt-static");
+    command.args(["--target", target]).env("RUSTFLAGS", "-C target-feature=+crt-static");
     command.env("CARGO_PROFILE_RELEASE_DEBUG", "false").env("CARGO_PROFILE_RELEASE_STRIP", "symbols");
     let status = command.status().context("starting cargo")?;
     ensure!(status.success(), "cargo build ended with {status}");
-    Ok(Path::new("target").join(target).join("release"))
+    Ok(PathBuf::from(std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into()))
+        .join(target)
+        .join("release"))
 }
 
 impl Package {
     /// Makes the package file and returns its path.
-    fn assemble(&self, programs: &Path, architecture: &str, out: &Path) -> Result<PathBuf> {
+    fn assemble(&self, programs: &Programs, architecture: &str, out: &Path) -> Result<PathBuf> {
         let version = env!("CARGO_PKG_VERSION");
         let root = out.join(self.name);
         if root.exists() {
             fs::remove_dir_all(&root).with_context(|| format!("emptying {}", root.display()))?;
         }
-        let program = programs.join(self.name);
+        let program = programs.packed.join(self.name);
         let bytes = fs::read(&program).with_context(|| format!("reading {}", program.display()))?;
         write(&root, &format!("usr/bin/{}", self.name), &bytes, 0o755)?;
         let unit = self.unit.replace("/usr/local/bin/", "/usr/bin/");
@@ -121,18 +146,17 @@ impl Package {
         let unit = unit.split_once('\n').map_or(&*unit, |(_, rest)| rest);
         write(&root, &format!("lib/systemd/system/{}.service", self.name), unit.as_bytes(), 0o644)?;
         let (config, text) = self.config;
-        write(&root, config, text.as_bytes(), 0o640)?;
+        // A user that systemd makes at each start is in no group that could own the file.
+        write(&root, config, text.as_bytes(), if self.user.is_empty() { 0o644 } else { 0o640 })?;
         let licence = format!("Licence: MIT or Apache-2.0\n\n{}", include_str!("../../../LICENSE-MIT"));
         write(&root, &format!("usr/share/doc/{}/copyright", self.name), licence.as_bytes(), 0o644)?;
-        if let Some(arguments) = self.completion {
-            let script = output(Command::new(&program).args(arguments))?;
-            let path = format!("usr/share/bash-completion/completions/{}", self.name);
-            write(&root, &path, script.as_bytes(), 0o644)?;
-        }
+        self.describe(&programs.native.join(self.name), &root)?;
+        self.container_folder(&bytes, out)?;
         let (name, about, size) = (self.name, self.about, bytes.len() / 1024);
+        // The scripts call useradd, and the units /bin/kill.
         let control = format!(
             "Package: {name}\nVersion: {version}\nArchitecture: {architecture}\nMaintainer: Callboard\nSection: net\n\
-             Priority: optional\nInstalled-Size: {size}\nDescription: {about}\n"
+             Priority: optional\nDepends: passwd, procps\nInstalled-Size: {size}\nDescription: {about}\n"
         );
         write(&root, "DEBIAN/control", control.as_bytes(), 0o644)?;
         write(&root, "DEBIAN/conffiles", format!("/{config}\n").as_bytes(), 0o644)?;
@@ -145,6 +169,33 @@ impl Package {
         let path = out.join(format!("{name}_{version}_{architecture}.deb"));
         output(Command::new("dpkg-deb").args(["--root-owner-group", "--build"]).arg(&root).arg(&path))?;
         Ok(path)
+    }
+
+    /// Adds the completion scripts and the manual pages.
+    fn describe(&self, program: &Path, root: &Path) -> Result<()> {
+        let name = self.name;
+        for (shell, path) in [
+            ("bash", format!("usr/share/bash-completion/completions/{name}")),
+            ("zsh", format!("usr/share/zsh/vendor-completions/_{name}")),
+            ("fish", format!("usr/share/fish/vendor_completions.d/{name}.fish")),
+        ] {
+            write(root, &path, output(Command::new(program).args(["completion", shell]))?.as_bytes(), 0o644)?;
+        }
+        let pages = root.join("usr/share/man/man1");
+        output(Command::new(program).arg("man").arg(&pages))?;
+        output(Command::new("gzip").args(["--best", "--no-name", "--recursive"]).arg(&pages)).map(drop)
+    }
+
+    /// Writes the build context of the container image.
+    fn container_folder(&self, program: &[u8], out: &Path) -> Result<()> {
+        let folder = out.join("container").join(self.name);
+        write(&folder, "Containerfile", self.container.as_bytes(), 0o644)?;
+        write(&folder, self.name, program, 0o755)?;
+        if !self.data.is_empty() {
+            // An empty image has no program that could create it.
+            fs::create_dir_all(folder.join("data")).context("creating the data folder of the image")?;
+        }
+        Ok(())
     }
 }
 

@@ -18,9 +18,10 @@ use tracing::debug;
 use super::alias::Reader;
 use super::key::{Key, key_of, ttl_of};
 use super::outputs::DelayedOutputs;
+use super::presence::Presences;
 use super::scripts::Scripts;
 use crate::acl::Acl;
-use crate::cluster::{Cluster, Error, HeartbeatOutcome};
+use crate::cluster::{Cluster, Error, HeartbeatOutcome, PresenceId};
 use crate::registry::{Command, Refusal, Registry};
 use crate::ttl_timers::{self, TtlTimers};
 
@@ -61,6 +62,8 @@ pub struct Heartbeat {
     pub output: String,
     /// Measurements, which the check's limits are applied to.
     pub figures: Option<Figures>,
+    /// The presence that the check depends on until the next heartbeat.
+    pub presence: Option<PresenceId>,
 }
 
 /// Why a heartbeat was rejected.
@@ -93,6 +96,7 @@ pub(super) struct Shared {
 #[derive(Default)]
 pub(super) struct State {
     pub(super) timers: TtlTimers<Key>,
+    pub(super) presences: Presences,
     pub(super) outputs: DelayedOutputs,
     /// Recent measurements of TTL checks with limits.
     pub(super) qualities: HashMap<Key, Quality>,
@@ -151,6 +155,8 @@ impl Checks {
         let registry = self.shared.cluster.registry();
         for id in ids {
             if let Some(check) = registry.check(node, id.as_str()) {
+                // The registration may be that of a successor of the process.
+                self.shared.state.lock().presences.bind(&key_of(check), None);
                 self.start_timer(check);
             }
         }
@@ -182,8 +188,8 @@ impl Checks {
         }
         let key = key_of(check);
         let beaten = match cluster.is_leader() {
-            true => self.renew_local(&key),
-            false => cluster.heartbeat(key.0.clone(), key.1.clone()).await?,
+            true => self.renew_local(&key, beat.presence),
+            false => cluster.heartbeat(key.0.clone(), key.1.clone(), beat.presence).await?,
         };
         let (status, output) = self.judge(&registry, &beat)?;
         let known = match beaten {
@@ -212,12 +218,24 @@ impl Checks {
     }
 
     /// Renews the TTL timer of a check, on the leader.
-    pub(crate) fn renew_local(&self, key: &Key) -> HeartbeatOutcome {
-        match self.shared.state.lock().timers.renew(key, Instant::now()) {
-            Some(ttl_timers::Renewal::InTime) => HeartbeatOutcome::InTime,
-            Some(ttl_timers::Renewal::Late) => HeartbeatOutcome::Late,
-            None => HeartbeatOutcome::Unknown,
+    pub(crate) fn renew_local(&self, key: &Key, presence: Option<PresenceId>) -> HeartbeatOutcome {
+        let mut state = self.shared.state.lock();
+        let Some(renewal) = state.timers.renew(key, Instant::now()) else { return HeartbeatOutcome::Unknown };
+        state.presences.bind(key, presence);
+        match renewal {
+            ttl_timers::Renewal::InTime => HeartbeatOutcome::InTime,
+            ttl_timers::Renewal::Late => {
+                // The timer had left the queue, so the watcher does not wait for it.
+                self.shared.sooner.notify_one();
+                HeartbeatOutcome::Late
+            }
         }
+    }
+
+    /// Records that the connection of a presence has ended, on the leader.
+    pub(crate) fn presence_lost(&self, presence: PresenceId) {
+        self.shared.state.lock().presences.lose(presence, Instant::now());
+        self.shared.sooner.notify_one();
     }
 
     /// Records a result. `known` is the check's present row in the registry, if it can be relied on.
@@ -258,10 +276,10 @@ impl Checks {
         self.shared.state.lock().outputs.newest(&key_of(check))
     }
 
-    /// The number of TTL checks.
+    /// The number of presences that checks depend on; 0 unless this node leads.
     #[must_use]
-    pub fn ttl_checks(&self) -> usize {
-        self.shared.state.lock().timers.len()
+    pub fn presences(&self) -> usize {
+        self.shared.state.lock().presences.len()
     }
 }
 

@@ -3,13 +3,14 @@
 //! A change of status is written at once, a change of the output alone is delayed, and a result that changes nothing
 //! never reaches the log. `watcher` follows the registry and starts and stops probes; `owner` decides which node runs a
 //! check, `scripts` which scripts a node runs; `alias` evaluates alias checks; `outputs` holds delayed outputs. TTL
-//! timers exist in the leader's memory; heartbeats that arrive at other nodes are forwarded.
+//! timers and `presence` exist in the leader's memory; heartbeats that arrive at other nodes are forwarded.
 
 mod alias;
 mod checks;
 mod key;
 mod outputs;
 mod owner;
+mod presence;
 mod scripts;
 mod watcher;
 

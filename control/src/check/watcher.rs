@@ -11,6 +11,7 @@ use std::time::Instant;
 use callboard::check::schedule::Reap;
 use callboard::check::{Context, Runner, Verdict, ttl};
 use callboard_proto::definition::Probe;
+use callboard_proto::text::Text;
 use callboard_proto::{Check, CheckDefinition, CheckStatus};
 use tokio::sync::mpsc;
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -20,12 +21,15 @@ use super::alias::alias_status;
 use super::checks::Checks;
 use super::key::{Key, key_of};
 use super::owner;
+use super::presence::{Loss, Presences};
 use crate::child_process::TOKEN_VARIABLES;
 use crate::cluster::Error;
-use crate::registry::{AclTopic, CheckChange, Command, Missing, Prune, Refusal, Registry, Topic};
+use crate::registry::{CheckChange, Command, Missing, Prune, Refusal, Registry, Topic};
 
 /// The most results that wait to be written. A result beyond this is dropped; the next run of the check repeats it.
 const VERDICTS_MAX: usize = 4096;
+/// The output of a check whose presence has ended.
+const PROCESS_ENDED: &str = "Process ended: its connection to the registry closed, and no heartbeat followed";
 
 /// Runs the checks of a cluster until `stop` is cancelled.
 pub async fn watch(checks: Checks, stop: CancellationToken) {
@@ -42,8 +46,7 @@ pub async fn watch(checks: Checks, stop: CancellationToken) {
         verdicts,
     };
     // An alias check also depends on the instance that it follows, and on the permissions of its token.
-    let acl = [AclTopic::Tokens, AclTopic::Policies, AclTopic::Roles].map(Topic::Acl);
-    let topics = [&[Topic::Checks, Topic::Services][..], &acl[..]].concat();
+    let topics = [&[Topic::Checks, Topic::Services][..], &Topic::PERMISSIONS].concat();
     let mut subscription = cluster.hub().subscribe(&topics);
     let mut members = cluster.gossip().subscribe();
     let mut leads = false;
@@ -56,13 +59,15 @@ pub async fn watch(checks: Checks, stop: CancellationToken) {
             () = subscription.changed() => watcher.apply_changes(&stop).await,
             () = watcher.checks.shared.sooner.notified() => {}
             () = watcher.checks.shared.scripts.changed() => watcher.reassign(&stop),
-            () = sleep_until(next) => watcher.write_due().await,
+            () = sleep_until(next) => watcher.write_due(leads).await,
             _ = reaping.tick() => watcher.reap().await,
             now = cluster.leadership_change(leads) => {
                 let Some(now) = now else { return };
                 leads = now;
                 if leads {
                     watcher.start_timers();
+                } else {
+                    watcher.checks.shared.state.lock().presences = Presences::default();
                 }
             }
             changed = members.changed() => match changed {
@@ -227,34 +232,49 @@ impl Watcher {
         self.reaps.remove(&key);
         let mut state = self.checks.shared.state.lock();
         state.timers.remove(&key);
+        state.presences.bind(&key, None);
         state.outputs.remove(&key);
         state.qualities.remove(&key);
     }
 
     fn next_due(&self) -> Option<Instant> {
         let state = self.checks.shared.state.lock();
-        [state.timers.next(), state.outputs.next()].into_iter().flatten().min()
+        [state.timers.next(), state.presences.next(), state.outputs.next()].into_iter().flatten().min()
     }
 
-    /// Writes expired TTL checks and delayed outputs.
-    async fn write_due(&mut self) {
+    /// Writes expired TTL checks and delayed outputs. Timers count only once they were `restarted` for the present leadership:
+    /// until then, heartbeats went to another node.
+    async fn write_due(&mut self, restarted: bool) {
         let now = Instant::now();
-        let leads = self.checks.shared.cluster.is_leader();
-        let (late, outputs) = {
-            let mut state = self.checks.shared.state.lock();
-            (state.timers.due(now), state.outputs.due(now))
-        };
+        let leads = restarted && self.checks.shared.cluster.is_leader();
         let registry = self.checks.shared.cluster.registry();
+        let (ended, late, outputs) = {
+            let mut state = self.checks.shared.state.lock();
+            let ended = match state.presences.due(now, |key| host_of(&registry, key)) {
+                Loss::Ended(checks) => checks,
+                Loss::Widespread(hosts) => {
+                    warn!(hosts, "processes on several hosts lost their connections at once; their TTLs decide");
+                    HashSet::new()
+                }
+            };
+            ended.iter().for_each(|key| state.timers.expire(key, now));
+            (ended, state.timers.due(now), state.outputs.due(now))
+        };
         let status_of =
             |key: &Key| registry.check(&key.0, key.1.as_str()).map(|check| (check.status, check.output.clone()));
         let late = late.into_iter().filter(|_| leads).filter_map(|key| {
             let (status, last) = status_of(&key)?;
             let last = outputs.iter().find(|(other, _)| *other == key).map_or(last, |(_, output)| output.clone());
-            (status != CheckStatus::Critical).then(|| (key, CheckStatus::Critical, ttl::expired(&last).into()))
+            let output = if ended.contains(&key) { PROCESS_ENDED.into() } else { ttl::expired(&last).into() };
+            (status != CheckStatus::Critical).then_some((key, CheckStatus::Critical, output))
         });
         let due: Vec<_> = late.collect();
-        for ((node, check), ..) in &due {
-            info!(%node, %check, "a check had no report within its TTL; it is critical now");
+        for (key @ (node, check), ..) in &due {
+            if ended.contains(key) {
+                info!(%node, %check, "the process of a check ended; it is critical now");
+            } else {
+                info!(%node, %check, "a check had no report within its TTL; it is critical now");
+            }
         }
         let held = outputs.into_iter().filter_map(|(key, output)| Some((status_of(&key)?.0, key, output)));
         let held = held
@@ -305,6 +325,15 @@ impl Watcher {
                 Command::DeregisterInstance { node, id: instance, prune: Prune::EmptyNode, missing: Missing::Ignore };
             report(self.checks.shared.cluster.propose(command).await.map(|_| ()));
         }
+    }
+}
+
+/// The address of a check's instance, or else of its node.
+fn host_of(registry: &Registry, (node, id): &Key) -> Option<Text> {
+    let instance = registry.instance(node, registry.check(node, id.as_str())?.instance.as_str());
+    match instance.filter(|instance| !instance.address.is_empty()) {
+        Some(instance) => Some(instance.address.clone()),
+        None => Some(registry.node(node)?.address.clone()),
     }
 }
 

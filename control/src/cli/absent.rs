@@ -5,7 +5,7 @@ use std::ffi::OsString;
 use super::error::Failure;
 
 /// The words of a command, why it is absent, and what can be used instead.
-const COMMANDS: [(&[&str], &str, &str); 13] = [
+const COMMANDS: [(&[&str], &str, &str); 12] = [
     (&["peering"], NO_PEERING, "`callboard export` and `callboard import` copy the contents of a registry"),
     (
         &["troubleshoot"],
@@ -16,9 +16,8 @@ const COMMANDS: [(&[&str], &str, &str); 13] = [
     (&["namespace"], ENTERPRISE, ""),
     (&["partition"], ENTERPRISE, ""),
     (&["license"], "no license is needed", ""),
-    (&["connect", "envoy"], NO_ENVOY, SIDECAR),
-    (&["connect", "proxy"], NO_ENVOY, SIDECAR),
-    (&["connect", "expose"], NO_ENVOY, SIDECAR),
+    (&["connect", "proxy"], "the built-in proxy is a program of its own", SIDECAR),
+    (&["connect", "expose"], "gateways are not supported", ""),
     (&["connect", "redirect-traffic"], "transparent proxies are not supported", SIDECAR),
     (&["snapshot", "agent"], ENTERPRISE, "run `callboard snapshot save` on a schedule"),
     (&["snapshot", "decode"], "snapshots have a format of their own", "`callboard export` prints the contents as JSON"),
@@ -27,7 +26,6 @@ const COMMANDS: [(&[&str], &str, &str); 13] = [
 
 const ENTERPRISE: &str = "it belongs to Consul Enterprise";
 const NO_PEERING: &str = "clusters cannot be peered";
-const NO_ENVOY: &str = "Envoy is not configured by this program";
 const SIDECAR: &str = "`callboard-sidecar` is the proxy";
 
 /// The error for a command line with such a command; `None` for any other.
@@ -48,7 +46,7 @@ mod tests {
         let of = |line: &str| failure(&line.split(' ').map(OsString::from).collect::<Vec<_>>()).map(|it| it.text);
         let named = |command: &str| Some(format!("Consul's command `{command}` is not available"));
         assert_eq!(of("consul peering list"), named("peering"));
-        assert_eq!(of("callboard connect envoy -sidecar-for web"), named("connect envoy"));
+        assert_eq!(of("callboard connect proxy -sidecar-for web"), named("connect proxy"));
         assert_eq!(of("callboard connect ca"), None);
         assert_eq!(of("callboard nope"), None);
     }

@@ -1,6 +1,7 @@
 //! `callboard agent`: runs a control node until it is stopped.
 
-use std::io;
+use std::io::{self, IsTerminal as _};
+use std::net::SocketAddr;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,6 +13,7 @@ use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{EnvFilter, Layer as _};
 
+use super::output::print_note;
 use crate::config::{AgentFlags, Config};
 use crate::error::Error;
 use crate::listen::Listeners;
@@ -70,9 +72,39 @@ pub(super) fn run(flags: &AgentFlags) -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             print_error(&error);
+            if let Some(hint) = hint(&error) {
+                print_note(format!("hint: {hint}"));
+            }
             ExitCode::FAILURE
         }
     }
+}
+
+fn hint(error: &Error) -> Option<&'static str> {
+    let Error::Bind { source, .. } = error else { return None };
+    match source.kind() {
+        io::ErrorKind::AddrInUse => {
+            Some("`ss -lntup` shows the program that has the port; stop it, or set another port")
+        }
+        io::ErrorKind::AddrNotAvailable => {
+            Some("-bind and -client take addresses of this host; `ip address` lists them")
+        }
+        _ => None,
+    }
+}
+
+/// What a user who starts a node for experiments needs to know.
+fn welcome(http: SocketAddr, dns: Option<SocketAddr>, domain: &str, has_console: bool) -> String {
+    let mut lines = vec!["\nCallboard runs in development mode: nothing is stored. Ctrl-C stops it.\n".to_owned()];
+    lines.extend(has_console.then(|| format!("  Console  http://{http}/ui/")));
+    lines.push(format!("  API      http://{http}/v1/"));
+    lines.extend(dns.map(|dns| format!("  DNS      {dns}")));
+    lines.push("\nTry in another terminal:\n".to_owned());
+    let is_default = http == SocketAddr::from(([127, 0, 0, 1], 8500));
+    lines.extend((!is_default).then(|| format!("  export CALLBOARD_HTTP_ADDR={http}")));
+    lines.push("  callboard services register -name web -port 8080\n  callboard services list".to_owned());
+    lines.extend(dns.map(|dns| format!("  dig @{} -p {} web.service.{domain} SRV", dns.ip(), dns.port())));
+    lines.join("\n") + "\n"
 }
 
 /// Sets up logging to standard error, the log file and the log stream. Returns the control for the log level.
@@ -85,7 +117,9 @@ fn log(config: &Config, monitor: &LogStream) -> Result<LogLevel, Error> {
         None => Writer::default(),
         Some(file) => Writer::also_to(file).map_err(|source| Error::LogFile { path: file.path.clone(), source })?,
     };
-    let colour = std::io::IsTerminal::is_terminal(&std::io::stderr()) && config.log.file.is_none();
+    let colour = io::stderr().is_terminal()
+        && config.log.file.is_none()
+        && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
     let lines = tracing_subscriber::fmt::layer().with_writer(writer.json(config.log.json)).with_ansi(colour);
     let lines = if config.log.json { lines.json().boxed() } else { lines.boxed() };
     tracing_subscriber::registry().with(lines.with_filter(filter)).with(monitor.layer()).init();
@@ -98,7 +132,7 @@ fn log(config: &Config, monitor: &LogStream) -> Result<LogLevel, Error> {
 }
 
 fn filter(level: &str) -> EnvFilter {
-    // The Raft engine logs every step at info, and other libraries below info. `RUST_LOG` selects them by target.
+    // The Raft engine logs every step at info, and other libraries below info. `CALLBOARD_LOG` selects them by target.
     match level {
         "debug" | "trace" => EnvFilter::new(format!("info,callboard={level},openraft=error")),
         level => EnvFilter::new(format!("{level},openraft=error")),
@@ -112,6 +146,7 @@ async fn agent(config: Config, process: Process) -> Result<(), Error> {
     for warning in &config.warnings {
         warn!(setting = warning, "setting should be changed");
     }
+    let (is_dev, domain, has_console) = (config.dev, config.domain.clone(), config.console);
     let pid_file = config.pid_file.clone();
     let on_sockets = config.net.http.first().map(ToString::to_string);
     let leaves = [config.cluster.leave_on_terminate, !config.cluster.skip_leave_on_interrupt];
@@ -138,6 +173,9 @@ async fn agent(config: Config, process: Process) -> Result<(), Error> {
         addresses_line["https"] = https.into();
     }
     print_line(&addresses_line.to_string());
+    if let Some(http) = server.http.filter(|_| is_dev && io::stderr().is_terminal()) {
+        print_note(welcome(reachable(http), server.dns.map(reachable), &domain, has_console));
+    }
     let result = server.run().await;
     if let Some(path) = &pid_file
         && let Err(error) = std::fs::remove_file(path)

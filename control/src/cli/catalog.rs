@@ -5,7 +5,7 @@ use serde_json::Value;
 
 use super::client::{ClientFlags, Target, rows};
 use super::error::{CommandResult, Failure};
-use super::flags::ShapeFlag;
+use super::flags::ListFlag;
 use super::output::{cells, pairs, print_line, table, text, write};
 
 /// List datacenters, nodes and services
@@ -28,7 +28,7 @@ enum CatalogCommand {
 #[derive(Debug, Args)]
 struct Datacenters {
     #[command(flatten)]
-    shape: ShapeFlag,
+    shape: ListFlag,
     #[command(flatten)]
     client: ClientFlags,
 }
@@ -51,7 +51,7 @@ struct Nodes {
     #[arg(long, value_name = "EXPRESSION")]
     filter: Option<String>,
     #[command(flatten)]
-    shape: ShapeFlag,
+    shape: ListFlag,
     #[command(flatten)]
     client: ClientFlags,
 }
@@ -68,7 +68,7 @@ struct Services {
     #[arg(long, value_name = "KEY=VALUE")]
     node_meta: Vec<String>,
     #[command(flatten)]
-    shape: ShapeFlag,
+    shape: ListFlag,
     #[command(flatten)]
     client: ClientFlags,
 }
@@ -80,7 +80,7 @@ pub(super) async fn run(catalog: Catalog) -> CommandResult {
             let target = Target::new("/v1/catalog/datacenters");
             let found: Vec<String> = datacenters.client.api()?.json("Error listing datacenters", target).await?;
             if datacenters.shape.is_data() {
-                datacenters.shape.print(&found)?;
+                datacenters.shape.print(&found, &found)?;
             } else {
                 found.iter().try_for_each(print_line)?;
             }
@@ -118,21 +118,22 @@ async fn nodes(flags: Nodes) -> Result<(), Failure> {
         found.sort_by_key(|row| text(row, "Node"));
     }
     if flags.shape.is_data() {
-        return flags.shape.print(&found);
+        return flags.shape.print(&found, found.iter().map(|row| text(row, "Node")));
     }
     if found.is_empty() {
         return print_line("No nodes match the given query - try expanding your search");
     }
+    let detailed = flags.detailed || flags.shape.is_wide();
     let meta = if flags.service.is_some() { "NodeMeta" } else { "Meta" };
     let line = |row: &Value| {
         let id = text(row, "ID");
         let begin = |id: &str| vec![text(row, "Node"), id.to_owned(), text(row, "Address"), text(row, "Datacenter")];
-        match flags.detailed {
+        match detailed {
             true => [begin(&id), vec![pairs(&row["TaggedAddresses"]), pairs(&row[meta])]].concat(),
             false => begin(id.split('-').next().unwrap_or_default()),
         }
     };
-    let head = match flags.detailed {
+    let head = match detailed {
         true => cells(["Node", "ID", "Address", "DC", "TaggedAddresses", "Meta"]),
         false => cells(["Node", "ID", "Address", "DC"]),
     };
@@ -168,12 +169,13 @@ async fn services(flags: Services) -> Result<(), Failure> {
     }
     found.sort();
     if flags.shape.is_data() {
-        return flags.shape.print(&found.into_iter().collect::<std::collections::BTreeMap<_, _>>());
+        let found: std::collections::BTreeMap<_, _> = found.into_iter().collect();
+        return flags.shape.print(&found, found.keys());
     }
     if found.is_empty() {
         return print_line("No services match the given query - try expanding your search");
     }
-    if !flags.tags {
+    if !flags.tags && !flags.shape.is_wide() {
         return found.iter().try_for_each(|(name, _)| print_line(name));
     }
     let lines: Vec<Vec<String>> = found.into_iter().map(|(name, tags)| cells([name, tags.join(",")])).collect();

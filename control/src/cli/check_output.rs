@@ -10,6 +10,7 @@ use callboard_proto::api::health::HealthCheck;
 use super::client::{Api, Target};
 use super::error::Failure;
 use super::sight::Sight;
+pub(super) use crate::explain::first_line;
 
 /// Fills in missing outputs of checks that the contacted agent runs.
 ///
@@ -31,9 +32,4 @@ pub(super) async fn fill_outputs<'a>(
         }
     }
     Ok(())
-}
-
-/// The first line of an output that says something.
-pub(super) fn first_line(output: &str) -> &str {
-    output.lines().map(str::trim).find(|line| !line.is_empty()).unwrap_or("no output yet")
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use callboard::Client;
-use callboard::config::{ClientBuilder, variable_in_use};
+use callboard::config::{ClientBuilder, token_from_env, variable_in_use};
 use callboard::http::{Address, ApiResponse as Answer, TlsOptions};
 use callboard_proto::api::meta::FILTERED_BY_ACLS;
 use callboard_proto::api::query::escape;
@@ -19,6 +19,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::error::{Failure, Kind};
+use super::input::file_text;
 use super::output::print_note;
 
 /// The timeout of requests that do not wait for anything.
@@ -42,40 +43,42 @@ impl std::str::FromStr for Secret {
     }
 }
 
+/// Set on each flag, because a heading of the struct would also apply to the arguments that follow it in a command.
+const HEADING: &str = "Connection";
+
 /// The flags for the connection to an agent.
 #[derive(Debug, Clone, Default, Args)]
-#[command(next_help_heading = "Connection")]
 pub(super) struct ClientFlags {
     /// Address of the agent: HOST:PORT, http://…, https://… or unix:///PATH [env: CONSUL_HTTP_ADDR] [default:
     /// 127.0.0.1:8500]
-    #[arg(long, value_name = "ADDRESS")]
+    #[arg(long, value_name = "ADDRESS", help_heading = HEADING)]
     http_addr: Option<String>,
     /// ACL token [env: CONSUL_HTTP_TOKEN]
-    #[arg(long)]
+    #[arg(long, help_heading = HEADING)]
     token: Option<Secret>,
     /// File with the ACL token [env: CONSUL_HTTP_TOKEN_FILE]
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", help_heading = HEADING)]
     token_file: Option<PathBuf>,
     /// Datacenter to query [default: that of the agent]
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, value_name = "NAME", help_heading = HEADING)]
     datacenter: Option<String>,
     /// Accept an answer from any server, not only from the leader
-    #[arg(long)]
+    #[arg(long, help_heading = HEADING)]
     stale: bool,
     /// File with trusted authorities, PEM [env: CONSUL_CACERT]
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", help_heading = HEADING)]
     ca_file: Option<PathBuf>,
     /// Folder with trusted authorities [env: CONSUL_CAPATH]
-    #[arg(long, value_name = "FOLDER")]
+    #[arg(long, value_name = "FOLDER", help_heading = HEADING)]
     ca_path: Option<PathBuf>,
     /// Client certificate, PEM [env: CONSUL_CLIENT_CERT]
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", help_heading = HEADING)]
     client_cert: Option<PathBuf>,
     /// Private key of the client certificate, PEM [env: CONSUL_CLIENT_KEY]
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", help_heading = HEADING)]
     client_key: Option<PathBuf>,
     /// Name that the agent's certificate must have [env: CONSUL_TLS_SERVER_NAME]
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, value_name = "NAME", help_heading = HEADING)]
     tls_server_name: Option<String>,
     /// Only `default` is accepted: there are no namespaces
     #[arg(long, hide = true)]
@@ -133,6 +136,17 @@ impl ClientFlags {
             (true, _) => Some("-token".to_owned()),
             (false, Some(_)) => Some("-token-file".to_owned()),
             (false, None) => variable_in_use("HTTP_TOKEN_FILE").or_else(|| variable_in_use("HTTP_TOKEN")),
+        }
+    }
+
+    /// The token itself, for programs that this one configures.
+    pub(super) fn token_text(&self) -> Result<Option<String>, Failure> {
+        if let Some(Secret(token)) = self.token.as_ref().filter(|token| !token.0.is_empty()) {
+            return Ok(Some(token.clone()));
+        }
+        match &self.token_file {
+            Some(path) => Ok(Some(file_text(&path.to_string_lossy())?.trim().to_owned())),
+            None => Ok(token_from_env()?),
         }
     }
 

@@ -8,19 +8,28 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use clap::error::ErrorKind;
-use clap::{CommandFactory as _, Parser, Subcommand};
+use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
 use super::error::{CommandResult, ExitCodes, Failure, Kind};
+use super::help::{man, with_examples};
+use super::inventory::{checks, events, nodes};
 use super::{
-    absent, acl, agent, catalog, cluster, completion, config_entry, connect_ca, debug, doctor, event, exec, go_flags,
-    info, intention, keygen, keyring, kv, lock, login, maint, members, migrate, monitor, operator, output, resolve,
-    rtt, services, session, snapshot, status, tls, validate, version, watch,
+    absent, acl, agent, catalog, cluster, completion, config_entry, confirm, connect, data_dir, debug, doctor, event,
+    exec, go_flags, grpc, info, init, intention, keygen, keyring, kv, lock, login, maint, members, migrate, monitor,
+    operator, output, resolve, rtt, services, session, snapshot, status, tls, top, validate, version, watch,
 };
 use crate::config::AgentFlags;
 
 /// Service discovery and client-side load balancing: control node and command line
 #[derive(Debug, Parser)]
 #[command(name = "callboard", disable_version_flag = true, args_override_self = true)]
+#[command(after_help = "\
+Examples:
+  callboard agent -dev       start a node for experiments
+  callboard init             create the files of a secure cluster
+  callboard status           see whether the cluster is healthy
+  callboard services list    see what is registered
+  callboard doctor           find out what is wrong")]
 struct Cli {
     #[command(subcommand)]
     command: Command,
@@ -34,28 +43,39 @@ enum Command {
     Agent(Box<AgentFlags>),
     /// List datacenters, nodes and services
     Catalog(catalog::Catalog),
+    /// List and follow health checks, and show their history
+    #[command(subcommand)]
+    Checks(checks::Checks),
     /// Print a completion script for a shell
     Completion(completion::Completion),
     /// Read and write config entries
     Config(config_entry::Config),
-    /// Manage the certificate authority of the service mesh
-    Connect(connect_ca::Connect),
+    /// Manage the service mesh: the certificate authority, and Envoy
+    Connect(connect::Connect),
+    /// Work on the data folder of a stopped node
+    DataDir(data_dir::DataDir),
     /// Collect diagnostic data of an agent in an archive
     Debug(debug::Debug),
     // The help of a command with more than a line is that of its arguments.
     Doctor(Box<doctor::Doctor>),
     /// Fire a user event
     Event(event::Fire),
+    /// Show and follow what changes in the cluster
+    #[command(subcommand)]
+    Events(events::Events),
     /// Run a command on other nodes
     Exec(Box<exec::Exec>),
     /// Export services, keys, policies and tokens as JSON
     Export(migrate::Export),
     /// Remove a failed node from the cluster
     ForceLeave(cluster::ForceLeave),
+    /// Configure gRPC applications
+    Grpc(grpc::Grpc),
     /// Import services, keys, policies and tokens from Consul or from an export
     Import(Box<migrate::Import>),
     /// Show statistics of an agent
     Info(info::Info),
+    Init(init::Init),
     /// Manage intentions, which decide which services may call each other
     Intention(intention::Intention),
     /// Make an agent join a cluster
@@ -76,10 +96,14 @@ enum Command {
     Logout(login::Logout),
     /// Enable or disable maintenance mode of a node or an instance
     Maint(maint::Maint),
+    Man(man::Man),
     /// List the members of the cluster
     Members(members::Members),
     /// Stream the log of an agent
     Monitor(monitor::Monitor),
+    /// List and follow nodes, and take them out of use
+    #[command(subcommand)]
+    Nodes(nodes::Nodes),
     /// Manage the servers: Raft, autopilot, usage
     Operator(operator::Operator),
     /// Make an agent reload its configuration
@@ -87,7 +111,7 @@ enum Command {
     Resolve(Box<resolve::Resolve>),
     /// Estimate the round trip time between two nodes
     Rtt(rtt::Rtt),
-    /// Register and deregister services
+    /// List, follow, register and drain services
     Services(services::Services),
     /// Create, renew and delete sessions
     Session(session::Sessions),
@@ -97,6 +121,7 @@ enum Command {
     /// Create a certificate authority and certificates for agents
     #[command(subcommand)]
     Tls(tls::Tls),
+    Top(top::Top),
     /// Check configuration files
     Validate(validate::Validate),
     /// Print the version of this program and of the Consul API it supports
@@ -108,6 +133,16 @@ enum Command {
 /// Consul's exit code if the command line names no command, or an unknown one.
 const NO_COMMAND: u8 = 127;
 
+/// The whole command line: the declared commands, with their examples and their flags for questions.
+pub(super) fn definition() -> clap::Command {
+    fn completed(path: &str, command: clap::Command) -> clap::Command {
+        let command =
+            command.mut_subcommands(|inner| completed(format!("{path} {}", inner.get_name()).trim_start(), inner));
+        with_examples(path, confirm::with_flag(path, command))
+    }
+    completed("", Cli::command())
+}
+
 fn is_command(word: &OsStr) -> bool {
     word.to_str().is_some_and(|word| Cli::command().find_subcommand(word).is_some())
 }
@@ -116,9 +151,10 @@ fn is_command(word: &OsStr) -> bool {
 #[must_use]
 pub fn run(arguments: impl Iterator<Item = OsString>) -> ExitCode {
     let (exit_codes, arguments) = called(arguments.collect());
-    let names_command = arguments.get(1).is_some_and(|word| is_command(word));
-    let cli = match Cli::try_parse_from(&arguments) {
-        Ok(cli) => cli,
+    let names_command = || arguments.get(1).is_some_and(|word| is_command(word));
+    let matches = definition().try_get_matches_from(&arguments);
+    let (cli, matches) = match matches.and_then(|matches| Ok((Cli::from_arg_matches(&matches)?, matches))) {
+        Ok(parsed) => parsed,
         Err(error) => {
             let is_unknown = matches!(error.kind(), ErrorKind::InvalidSubcommand | ErrorKind::UnknownArgument);
             if let Some(failure) = is_unknown.then(|| absent::failure(&arguments)).flatten() {
@@ -128,9 +164,15 @@ pub fn run(arguments: impl Iterator<Item = OsString>) -> ExitCode {
             // Help is printed to stdout and succeeds; usage errors go to stderr.
             let code = match exit_codes {
                 _ if !error.use_stderr() => ExitCode::SUCCESS,
-                ExitCodes::Consul if !names_command => ExitCode::from(NO_COMMAND),
+                ExitCodes::Consul if !names_command() => ExitCode::from(NO_COMMAND),
                 _ => ExitCode::from(Kind::Usage.code(exit_codes)),
             };
+            if error.use_stderr() {
+                output::print_note(
+                    error.to_string().replace("\n\n  tip: ", "\nhint: ").replace("\n  tip: ", "\nhint: ").trim_end(),
+                );
+                return code;
+            }
             return if error.print().is_err() { ExitCode::FAILURE } else { code };
         }
     };
@@ -139,7 +181,8 @@ pub fn run(arguments: impl Iterator<Item = OsString>) -> ExitCode {
             flags.as_consul = exit_codes == ExitCodes::Consul;
             return agent::run(&flags);
         }
-        command => run_async(command, exit_codes),
+        command if exit_codes == ExitCodes::Consul => run_async(command, exit_codes),
+        command => confirm::ask_on_terminal(&matches).and_then(|()| run_async(command, exit_codes)),
     };
     match ended {
         Ok(code) => ExitCode::from(code),
@@ -159,17 +202,22 @@ fn run_async(command: Command, exit_codes: ExitCodes) -> CommandResult {
             Command::Acl(acl) => acl::run(acl).await,
             Command::Agent(_) => Ok(0),
             Command::Catalog(catalog) => catalog::run(catalog).await,
-            Command::Completion(completion) => completion::run(&completion, Cli::command(), exit_codes),
+            Command::Checks(checks) => checks::run(checks).await,
+            Command::Completion(completion) => completion::run(completion, definition(), exit_codes).await,
             Command::Config(config) => config_entry::run(config).await,
-            Command::Connect(connect) => connect_ca::run(connect).await,
+            Command::Connect(connect) => connect::run(connect).await,
+            Command::DataDir(arguments) => data_dir::run(&arguments),
             Command::Debug(debug) => debug::run(debug).await,
             Command::Doctor(doctor) => doctor::run(*doctor).await,
             Command::Event(fire) => event::run(fire).await,
+            Command::Events(events) => events::run(events).await,
             Command::Exec(exec) => exec::run(*exec).await,
             Command::Export(export) => migrate::export(export).await,
             Command::ForceLeave(leave) => cluster::force_leave(leave).await,
+            Command::Grpc(grpc) => grpc::run(grpc).await,
             Command::Import(import) => migrate::import(*import).await,
             Command::Info(info) => info::run(info).await,
+            Command::Init(init) => init::run(init),
             Command::Intention(intention) => intention::run(intention).await,
             Command::Join(join) => cluster::join(join).await,
             Command::Keygen => keygen::run(),
@@ -180,8 +228,10 @@ fn run_async(command: Command, exit_codes: ExitCodes) -> CommandResult {
             Command::Login(login) => login::login(login).await,
             Command::Logout(logout) => login::logout(logout).await,
             Command::Maint(maint) => maint::run(maint).await,
+            Command::Man(man) => man::run(&man, definition()),
             Command::Members(members) => members::run(members).await,
             Command::Monitor(monitor) => monitor::run(monitor).await,
+            Command::Nodes(nodes) => nodes::run(nodes).await,
             Command::Operator(operator) => operator::run(operator).await,
             Command::Reload(reload) => cluster::reload(reload).await,
             Command::Resolve(resolve) => resolve::run(*resolve).await,
@@ -191,6 +241,7 @@ fn run_async(command: Command, exit_codes: ExitCodes) -> CommandResult {
             Command::Snapshot(snapshot) => snapshot::run(snapshot).await,
             Command::Status(status) => status::run(status).await,
             Command::Tls(command) => tls::run(&command),
+            Command::Top(top) => top::run(top).await,
             Command::Validate(validate) => validate::run(validate),
             Command::Version(version) => version::run(&version, exit_codes),
             Command::Watch(watch) => watch::run(*watch).await,
@@ -212,7 +263,7 @@ fn called(mut arguments: Vec<OsString>) -> (ExitCodes, Vec<OsString>) {
     if arguments.first().is_some_and(|word| word == "-v" || word == "-version" || word == "--version") {
         arguments[0] = "version".into();
     }
-    let mut command = Cli::command();
+    let mut command = definition();
     command.build();
     let mut written = vec![program];
     written.extend(go_flags::rewrite(&command, arguments));
@@ -230,7 +281,7 @@ mod tests {
 
     #[test]
     fn the_command_line_definition_is_valid() {
-        Cli::command().debug_assert();
+        definition().debug_assert();
     }
 
     #[test]

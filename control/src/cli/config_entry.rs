@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use super::client::{Api, ClientFlags, Target, decode, rows};
 use super::error::{CommandResult, Failure, Kind};
+use super::flags::ListFlag;
 use super::input::file_text;
 use super::output::{print_json, print_line, text};
 
@@ -63,6 +64,8 @@ struct List {
     /// List only entries that match this expression
     #[arg(long, value_name = "EXPRESSION")]
     filter: Option<String>,
+    #[command(flatten)]
+    shape: ListFlag,
     #[command(flatten)]
     client: ClientFlags,
 }
@@ -154,8 +157,11 @@ async fn written(api: &Api, doing: &str, target: Target, value: &Value) -> Resul
 async fn names(list: List) -> CommandResult {
     let doing = format!("Error listing config entries for kind {:?}", list.kind);
     let target = Target::of("/v1/config/", &list.kind).maybe("filter", list.filter.as_deref());
-    for row in rows(list.client.api()?.json(&doing, target).await?) {
-        print_line(text(&row, "Name"))?;
+    let found = rows(list.client.api()?.json(&doing, target).await?);
+    let mut names = found.iter().map(|row| text(row, "Name"));
+    match list.shape.is_data() {
+        true => list.shape.print(&found, names)?,
+        false => names.try_for_each(print_line)?,
     }
     Ok(0)
 }

@@ -8,21 +8,9 @@ use super::error::{CommandResult, Failure, Kind};
 use super::input::file_text;
 use super::output::{print_json, print_line};
 
-/// Manage the service mesh
+/// Manage the certificate authority
 #[derive(Debug, Args)]
-pub(super) struct Connect {
-    #[command(subcommand)]
-    command: ConnectCommand,
-}
-
-#[derive(Debug, Subcommand)]
-enum ConnectCommand {
-    /// Manage the certificate authority
-    Ca(Ca),
-}
-
-#[derive(Debug, Args)]
-struct Ca {
+pub(super) struct Ca {
     #[command(subcommand)]
     command: CaCommand,
 }
@@ -53,9 +41,8 @@ struct SetConfig {
     client: ClientFlags,
 }
 
-/// Runs a subcommand of `connect`.
-pub(super) async fn run(connect: Connect) -> CommandResult {
-    let ConnectCommand::Ca(ca) = connect.command;
+/// Runs a subcommand of `connect ca`.
+pub(super) async fn run(ca: Ca) -> CommandResult {
     let target = Target::new("/v1/connect/ca/configuration");
     match ca.command {
         CaCommand::GetConfig(flags) => {

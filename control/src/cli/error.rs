@@ -111,9 +111,24 @@ impl Failure {
         let cut = &answer.body[..answer.body.len().min(4096)];
         let body = String::from_utf8_lossy(cut);
         let code = answer.status.as_u16();
-        Self::new(kind_of(answer.status), format!("{doing}: Unexpected response code: {code} ({})", body.trim()))
+        let text = format!("{doing}: Unexpected response code: {code} ({})", body.trim());
+        // The response for a missing policy or role ends with "ACL not found", too.
+        let fits = |part: &str| body.contains(part) && !body.starts_with("Requested ");
+        let hint = HINTS.iter().find(|(part, _)| fits(part)).map(|(_, hint)| (*hint).to_owned());
+        Self { hint, ..Self::new(kind_of(answer.status), text) }
     }
 }
+
+/// Parts of error responses, and what to try next.
+const HINTS: [(&str, &str); 7] = [
+    ("ACL support disabled", "set acl.enabled = true on the servers, and restart them"),
+    ("ACL not found", "the token is mistyped, expired or of another cluster; `callboard doctor` shows what sets it"),
+    ("lacks permission", "set a token with this permission by -token-file or CONSUL_HTTP_TOKEN"),
+    ("No cluster leader", "`callboard status` shows which servers are missing"),
+    ("No path to datacenter", "a cluster is one datacenter; `callboard catalog datacenters` prints its name"),
+    ("Unknown service ID", "`callboard services get SERVICE` shows ids and nodes; run the command on that node"),
+    ("Unknown check ID", "`callboard checks list` shows ids and nodes; run the command on that node"),
+];
 
 /// The kind of an error response.
 fn kind_of(status: StatusCode) -> Kind {

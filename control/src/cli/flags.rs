@@ -9,15 +9,18 @@ use serde::Serialize;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::error::{Failure, Kind};
-use super::output::{print_json, print_line};
+use super::output::{print_json, print_line, printable_cell};
+use super::terminal::Terminal;
 use super::yaml::yaml;
 
-/// The output format of a list.
+/// The output format of a report or an object.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(super) enum Shape {
     /// Columns
     #[value(alias = "pretty")]
     Table,
+    /// Columns that are never cut
+    Wide,
     /// JSON
     Json,
     /// YAML
@@ -28,14 +31,19 @@ pub(super) enum Shape {
 #[derive(Debug, Clone, Args)]
 pub(super) struct ShapeFlag {
     /// Output format
-    #[arg(long = "format", alias = "output", short = 'o', value_enum, default_value = "table")]
+    #[arg(long = "format", alias = "output", short = 'o', value_name = "FORMAT", value_enum, default_value = "table")]
     pub(super) shape: Shape,
 }
 
 impl ShapeFlag {
     /// Whether the answer is requested as data, not in columns.
     pub(super) fn is_data(&self) -> bool {
-        self.shape != Shape::Table
+        matches!(self.shape, Shape::Json | Shape::Yaml)
+    }
+
+    /// The terminal for columns.
+    pub(super) fn terminal(&self) -> Terminal {
+        Terminal::of_stdout().unlimited_if(self.shape == Shape::Wide)
     }
 
     /// Prints the answer as data.
@@ -48,6 +56,58 @@ impl ShapeFlag {
         }
         let value = serde_json::to_value(value);
         print_line(yaml(&value.map_err(|error| Failure::caused_by(Kind::Failed, "writing YAML", &error))?))
+    }
+}
+
+/// The output format of a list.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(super) enum ListShape {
+    /// Columns
+    #[value(alias = "pretty")]
+    Table,
+    /// All columns, never cut
+    Wide,
+    /// One name or id in each line
+    Name,
+    /// JSON
+    Json,
+    /// YAML
+    Yaml,
+}
+
+/// The flag for the output format of a list.
+#[derive(Debug, Clone, Args)]
+pub(super) struct ListFlag {
+    /// Output format
+    #[arg(long = "format", alias = "output", short = 'o', value_name = "FORMAT", value_enum, default_value = "table")]
+    pub(super) shape: ListShape,
+}
+
+impl ListFlag {
+    /// Whether the list is requested for a program, not in columns.
+    pub(super) fn is_data(&self) -> bool {
+        !matches!(self.shape, ListShape::Table | ListShape::Wide)
+    }
+
+    /// Whether all columns are requested.
+    pub(super) fn is_wide(&self) -> bool {
+        self.shape == ListShape::Wide
+    }
+
+    /// Prints the list for a program: as data, or only the names of its rows.
+    ///
+    /// # Errors
+    /// If standard output cannot be written.
+    pub(super) fn print(
+        &self,
+        list: &impl Serialize,
+        names: impl IntoIterator<Item: AsRef<str>>,
+    ) -> Result<(), Failure> {
+        match self.shape {
+            ListShape::Name => names.into_iter().try_for_each(|name| print_line(printable_cell(name.as_ref()))),
+            ListShape::Yaml => ShapeFlag { shape: Shape::Yaml }.print(list),
+            _ => print_json(list),
+        }
     }
 }
 

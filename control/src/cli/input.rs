@@ -1,6 +1,7 @@
 //! Reads the input of a command: arguments, files and standard input. The size is bounded.
 
 use super::error::{Failure, Kind};
+use crate::text_encoding::decode;
 
 /// The largest accepted input, in bytes.
 const INPUT_MAX: u64 = 64 << 20;
@@ -16,18 +17,26 @@ pub(super) fn data(word: &str) -> Result<Vec<u8>, Failure> {
 
 /// Reads a text file, or standard input for `-`.
 pub(super) fn file_text(path: &str) -> Result<String, Failure> {
-    let mut bytes = if path == "-" { data(path)? } else { read_file(path)? };
-    // Some editors begin a file with a byte-order mark.
-    if bytes.starts_with("\u{feff}".as_bytes()) {
-        bytes.drain(..3);
-    }
-    String::from_utf8(bytes)
-        .map_err(|error| Failure::caused_by(Kind::Usage, format!("{path} is not UTF-8 text"), &error))
+    text(path, if path == "-" { data(path)? } else { read_file(path)? })
+}
+
+/// The text that an argument stands for, as with [`data`].
+pub(super) fn argument_text(word: &str) -> Result<String, Failure> {
+    text(if word.starts_with('@') || word == "-" { word } else { "the argument" }, data(word)?)
+}
+
+fn text(what: &str, bytes: Vec<u8>) -> Result<String, Failure> {
+    decode(bytes).map_err(|error| Failure::caused_by(Kind::Usage, format!("reading {what}"), &error))
 }
 
 fn read_file(path: &str) -> Result<Vec<u8>, Failure> {
-    let open = std::fs::File::open(path);
-    read_all(path, open.map_err(|error| Failure::caused_by(Kind::Usage, format!("reading {path}"), &error))?)
+    let failed = |error| Failure::caused_by(Kind::Usage, format!("reading {path}"), &error);
+    let file = std::fs::File::open(path).map_err(failed)?;
+    // Refuse a large file before it is read. A pipe has no length.
+    if file.metadata().map_err(failed)?.len() > INPUT_MAX {
+        return Err(too_long(path));
+    }
+    read_all(path, file)
 }
 
 fn read_all(what: &str, from: impl std::io::Read) -> Result<Vec<u8>, Failure> {
@@ -36,7 +45,11 @@ fn read_all(what: &str, from: impl std::io::Read) -> Result<Vec<u8>, Failure> {
     let read = std::io::Read::read_to_end(&mut from, &mut bytes);
     read.map_err(|error| Failure::caused_by(Kind::Failed, format!("reading {what}"), &error))?;
     if bytes.len() as u64 > INPUT_MAX {
-        return Err(Failure::usage(format!("{what} is longer than {INPUT_MAX} bytes")));
+        return Err(too_long(what));
     }
     Ok(bytes)
+}
+
+fn too_long(what: &str) -> Failure {
+    Failure::usage(format!("{what} is longer than {INPUT_MAX} bytes"))
 }

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::client::{ClientFlags, PATIENCE, Target, rows};
 use super::error::{CommandResult, Failure, Kind};
-use super::flags::ShapeFlag;
+use super::flags::ListFlag;
 use super::input::file_text;
 use super::output::{cells, pairs, print_json, print_line, table, text, write};
 
@@ -72,7 +72,7 @@ struct Pair {
 #[derive(Debug, Args)]
 struct List {
     #[command(flatten)]
-    shape: ShapeFlag,
+    shape: ListFlag,
     #[command(flatten)]
     client: ClientFlags,
 }
@@ -204,7 +204,8 @@ async fn get(pair: Pair) -> CommandResult {
 async fn show(list: List) -> CommandResult {
     let found = rows(list.client.api()?.json("Error listing intentions", Target::new("/v1/connect/intentions")).await?);
     if list.shape.is_data() {
-        list.shape.print(&found)?;
+        let name = |row: &Value| format!("{} {}", text(row, "SourceName"), text(row, "DestinationName"));
+        list.shape.print(&found, found.iter().map(name))?;
         return Ok(0);
     }
     if found.is_empty() {

@@ -7,14 +7,19 @@ use rustix::rand::{GetRandomFlags, getrandom};
 use super::error::{CommandResult, Failure, Kind};
 use super::output::print_line;
 
-/// Prints 32 random bytes as base64.
+/// Prints a new key.
 pub(super) fn run() -> CommandResult {
+    print_line(gossip_key()?)?;
+    Ok(0)
+}
+
+/// 32 random bytes as base64.
+pub(super) fn gossip_key() -> Result<String, Failure> {
     let mut key = [0u8; 32];
     let read = getrandom(&mut key[..], GetRandomFlags::empty());
     let read = read.map_err(|error| Failure::caused_by(Kind::Failed, "reading random bytes", &error))?;
     if read != key.len() {
         return Err(Failure::new(Kind::Failed, "reading random bytes: too few available"));
     }
-    print_line(STANDARD.encode(key))?;
-    Ok(0)
+    Ok(STANDARD.encode(key))
 }

@@ -67,8 +67,11 @@ async fn list(api: &Api, target: Target, primary: bool) -> CommandResult {
     print_line("==> Gathering installed encryption keys...")?;
     let found = rows(api.json("error", target).await?);
     for pool in &found {
-        let kind = if pool["WAN"] == true { "WAN" } else { "LAN" };
-        print_line(format!("\n{} ({kind}):", text(pool, "Datacenter")))?;
+        let name = match pool["WAN"] == true {
+            true => "WAN".to_owned(),
+            false => format!("{} (LAN)", text(pool, "Datacenter")),
+        };
+        print_line(format!("\n{name}:"))?;
         for (node, message) in pool["Messages"].as_object().into_iter().flatten() {
             print_line(format!("  ===> {node}: {}", message.as_str().unwrap_or_default()))?;
         }

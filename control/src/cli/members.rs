@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::client::{ClientFlags, Target, rows};
 use super::error::{CommandResult, Failure};
-use super::flags::ShapeFlag;
+use super::flags::ListFlag;
 use super::output::{cells, pairs, table, text, write};
 
 /// The exit code if no member matches the filters.
@@ -31,7 +31,7 @@ pub(super) struct Members {
     #[arg(long, value_name = "EXPRESSION")]
     filter: Option<String>,
     #[command(flatten)]
-    shape: ShapeFlag,
+    shape: ListFlag,
     #[command(flatten)]
     client: ClientFlags,
 }
@@ -52,11 +52,12 @@ pub(super) async fn run(members: Members) -> CommandResult {
     }
     found.sort_by_key(|member| (text(&member["Tags"], "segment"), text(member, "Name")));
     if members.shape.is_data() {
-        members.shape.print(&found)?;
+        members.shape.print(&found, found.iter().map(|row| text(row, "Name")))?;
         return Ok(0);
     }
-    let lines: Vec<Vec<String>> = found.iter().map(|member| line(member, members.detailed)).collect();
-    let head = match members.detailed {
+    let detailed = members.detailed || members.shape.is_wide();
+    let lines: Vec<Vec<String>> = found.iter().map(|member| line(member, detailed)).collect();
+    let head = match detailed {
         true => cells(["Node", "Address", "Status", "Tags"]),
         false => cells(["Node", "Address", "Status", "Type", "Build", "Protocol", "DC", "Partition", "Segment"]),
     };

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::client::{Api, ClientFlags, PATIENCE, Target, decode, rows, success};
 use super::error::{CommandResult, Failure, Kind};
-use super::flags::ShapeFlag;
+use super::flags::{ListFlag, ShapeFlag};
 use super::output::{cells, print_line, table, text, write};
 
 /// Manage the servers
@@ -56,7 +56,9 @@ struct Peers {
     #[arg(long)]
     detailed: bool,
     #[command(flatten)]
-    listed: Listed,
+    shape: ListFlag,
+    #[command(flatten)]
+    client: ClientFlags,
 }
 
 #[derive(Debug, Args)]
@@ -157,14 +159,15 @@ pub(super) async fn run(operator: Operator) -> CommandResult {
     }
 }
 
-async fn list_peers(Peers { detailed, listed: flags }: Peers) -> CommandResult {
+async fn list_peers(flags: Peers) -> CommandResult {
+    let detailed = flags.detailed || flags.shape.is_wide();
     let doing = "Error getting peers";
     let found: Value = flags.client.api()?.json(doing, Target::new("/v1/operator/raft/configuration")).await?;
+    let servers = rows(found["Servers"].clone());
     if flags.shape.is_data() {
-        flags.shape.print(&found)?;
+        flags.shape.print(&found, servers.iter().map(|server| text(server, "Node")))?;
         return Ok(0);
     }
-    let servers = rows(found["Servers"].clone());
     let leads = servers.iter().find(|server| server["Leader"] == true).and_then(|server| server["LastIndex"].as_u64());
     let mut head =
         cells(["Node", "ID", "Address", "State", "Voter", "RaftProtocol", "Commit Index", "Trails Leader By"]);
@@ -198,7 +201,7 @@ struct Details {
 }
 
 impl Details {
-    async fn read(flags: &Listed) -> Result<Details, Failure> {
+    async fn read(flags: &Peers) -> Result<Details, Failure> {
         let api = flags.client.api()?;
         let members = rows(api.json("Error retrieving members", Target::new("/v1/agent/members")).await?);
         let state: Value =

@@ -73,9 +73,9 @@ pub(super) fn pretty(value: &impl Serialize) -> Result<String, Failure> {
 }
 
 /// Writes a message to standard error.
-#[allow(clippy::print_stderr, reason = "talk goes to standard error")]
 pub(super) fn print_note(text: impl AsRef<str>) {
-    eprintln!("{}", printable::lines(text.as_ref()));
+    // If its reader is gone, there is no place left to report that.
+    let _ = writeln!(io::stderr(), "{}", printable::lines(text.as_ref()));
 }
 
 /// Writes an error to standard error, without secrets.

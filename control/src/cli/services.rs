@@ -1,4 +1,4 @@
-//! `services`: registers and deregisters services, and exports them to peers.
+//! `services`: registers and deregisters services, and exports them to peers. Its other commands are in `inventory`.
 
 use callboard_proto::hcl;
 use clap::{Args, Subcommand};
@@ -7,10 +7,11 @@ use serde_json::{Map, Value, json};
 use super::client::{Api, ClientFlags, Target, rows};
 use super::error::{CommandResult, Failure, Kind};
 use super::input::file_text;
+use super::inventory::services::{self as operations, Operation};
 use super::output::{print_line, text};
 use crate::config::one_list_of_checks;
 
-/// Register and deregister services
+/// List, follow, register and drain services
 #[derive(Debug, Args)]
 pub(super) struct Services {
     #[command(subcommand)]
@@ -19,6 +20,8 @@ pub(super) struct Services {
 
 #[derive(Debug, Subcommand)]
 enum ServicesCommand {
+    #[command(flatten)]
+    Operation(Box<Operation>),
     /// Register services with an agent
     Register(Box<Register>),
     /// Deregister services from an agent
@@ -88,6 +91,7 @@ struct Export {
 /// Runs a subcommand of `services`.
 pub(super) async fn run(services: Services) -> CommandResult {
     match services.command {
+        ServicesCommand::Operation(operation) => Box::pin(operations::run(*operation)).await,
         ServicesCommand::Register(flags) => register(*flags).await,
         ServicesCommand::Deregister(flags) => deregister(flags).await,
         ServicesCommand::Export(flags) => export(flags).await,

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::client::{ClientFlags, PATIENCE, Target, decode, rows, success};
 use super::error::{CommandResult, Failure, Kind};
-use super::flags::ShapeFlag;
+use super::flags::ListFlag;
 use super::output::{cells, print_line, table, text, write};
 
 /// Create, renew and delete sessions
@@ -34,7 +34,7 @@ struct List {
     #[arg(long)]
     node: Option<String>,
     #[command(flatten)]
-    shape: ShapeFlag,
+    shape: ListFlag,
     #[command(flatten)]
     client: ClientFlags,
 }
@@ -95,7 +95,7 @@ async fn show(list: List) -> CommandResult {
     };
     let found = rows(list.client.api()?.json("Error listing sessions", target).await?);
     if list.shape.is_data() {
-        list.shape.print(&found)?;
+        list.shape.print(&found, found.iter().map(|row| text(row, "ID")))?;
         return Ok(0);
     }
     let mut lines = vec![cells(["ID", "Name", "Node", "TTL", "Behavior"])];

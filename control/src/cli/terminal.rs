@@ -68,6 +68,17 @@ impl Terminal {
         Self { width: (columns > 0).then_some(columns), colour: !is_set("NO_COLOR") && !is_dumb }
     }
 
+    /// Whether standard output is a screen that can be erased.
+    pub(super) fn can_redraw() -> bool {
+        io::stdout().is_terminal() && std::env::var_os("TERM").is_some_and(|name| name != "dumb")
+    }
+
+    /// The same terminal with lines of any length, if `wanted`.
+    pub(super) fn unlimited_if(mut self, wanted: bool) -> Self {
+        self.width = self.width.filter(|_| !wanted);
+        self
+    }
+
     /// Emphasizes a text.
     pub(super) fn paint(&self, tone: Tone, text: &str) -> String {
         let code = match tone {

@@ -29,6 +29,10 @@ pub type AgentResponse<'a> = Pin<Box<dyn Future<Output = Response<Bytes>> + Send
 /// cannot be decoded.
 pub type NameLookup = Box<dyn Fn(Arc<Registry>, &Agent, &[u8]) -> Result<Vec<u8>, String> + Send + Sync>;
 
+/// Answers a gRPC stream that a client opened at an agent.
+pub type StreamHandler =
+    Box<dyn Fn(Request<Incoming>) -> Pin<Box<dyn Future<Output = Response<tonic::body::Body>> + Send>> + Send + Sync>;
+
 /// Decides what callers may do.
 pub trait AccessControl: Send + Sync {
     /// The settings that apply on this node.

@@ -1,19 +1,24 @@
 //! What a client agent has the leader decide: requests of its own clients, and the access control settings.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use http::{Request, Response};
+use tokio::time::Instant;
+use tracing::debug;
 
-use super::access_control::{AccessControl, NameLookup};
+use super::access_control::{AccessControl, NameLookup, StreamHandler};
 use super::error::Error;
 use super::handle::Cluster;
-use super::rpc::{LOG_INDEX, Lane, RpcError, decode, encode};
+use super::rpc::{Connection, LOG_INDEX, Lane, RpcError, decode, encode};
 use crate::acl::{AccessRules, Secret};
 
 /// How long the leader may take for a request. A request for a certificate may wait for a newer one.
 const RESPONSE_MAX: Duration = Duration::from_secs(900);
+/// How long connecting to a server may take.
+const CONNECT_MAX: Duration = Duration::from_secs(2);
 /// How long the leader may take to tell its settings.
 const RULES_MAX: Duration = Duration::from_secs(2);
 
@@ -26,6 +31,28 @@ impl Cluster {
     /// Sets what answers questions about names. Called once, before the node serves requests; later calls have no effect.
     pub fn set_name_lookup(&self, lookup: NameLookup) {
         let _ = self.shared.name_lookup.set(lookup);
+    }
+
+    /// Sets what answers the gRPC streams of agents' clients. Called once, before the node serves requests; later calls have
+    /// no effect.
+    pub fn set_stream_handler(&self, handler: StreamHandler) {
+        let _ = self.shared.stream_handler.set(handler);
+    }
+
+    /// Opens a connection to a server, for requests of clients that do not end.
+    ///
+    /// # Errors
+    /// [`Error::NoLeader`] if no server can be reached.
+    pub async fn connect_to_server(&self) -> Result<(SocketAddr, Connection), Error> {
+        let mut servers = self.servers_up();
+        fastrand::shuffle(&mut servers);
+        for server in servers {
+            match self.forwarder.client.stream(server, Lane::General, Instant::now() + CONNECT_MAX).await {
+                Ok(stream) => return Ok((server, stream)),
+                Err(error) => debug!(error = &error as &dyn std::error::Error, %server, "a server cannot be reached"),
+            }
+        }
+        Err(Error::NoLeader)
     }
 
     pub(super) fn access_control(&self) -> Option<Arc<dyn AccessControl>> {

@@ -3,9 +3,9 @@
 //! A few entries are in flight at once; while they are written to disk, the next batch collects. A single writer
 //! therefore waits for one disk write, and many concurrent writers share one.
 
-use std::sync::Arc;
-
-use tokio::sync::{Semaphore, mpsc, oneshot};
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
+use tokio::sync::{mpsc, oneshot};
 
 use super::error::Error;
 use super::leader_forwarding::Forwarder;
@@ -32,27 +32,37 @@ pub(super) struct Proposal {
 
 /// Proposes commands until every sender is dropped.
 pub(super) async fn run(forwarder: Forwarder, mut queue: mpsc::Receiver<Proposal>) {
-    let permits = Arc::new(Semaphore::new(IN_FLIGHT_MAX));
-    let mut collected = Vec::with_capacity(BATCH_MAX);
+    // In this task: a task for each entry would wake another thread.
+    let mut in_flight = FuturesUnordered::new();
+    let mut is_busy = false;
     loop {
-        // The permit comes first: commands that arrive while all permits are taken join the next batch.
-        let Ok(permit) = permits.clone().acquire_owned().await else { return };
-        if queue.recv_many(&mut collected, BATCH_MAX).await == 0 {
-            return;
-        }
-        let mut proposals = std::mem::take(&mut collected);
-        let forwarder = forwarder.clone();
-        tokio::spawn(async move {
-            while let Some(first) = proposals.first() {
-                // An entry has one token.
-                let token = first.token.clone();
-                let end = proposals.iter().position(|proposal| proposal.token != token).unwrap_or(proposals.len());
-                let one = proposals.drain(..end).map(|proposal| (proposal.command, proposal.answer));
-                let (batch, answers): (Vec<_>, Vec<_>) = one.unzip();
-                process(&forwarder, token.as_ref(), &batch, answers).await;
+        let mut collected = Vec::new();
+        tokio::select! {
+            biased;
+            Some(()) = in_flight.next() => continue,
+            count = queue.recv_many(&mut collected, BATCH_MAX), if in_flight.len() < IN_FLIGHT_MAX => if count == 0 {
+                return in_flight.collect().await;
             }
-            drop(permit);
-        });
+        }
+        if is_busy || !in_flight.is_empty() {
+            // This task runs right after the first sender, before the other requests that have already arrived.
+            tokio::task::yield_now().await;
+            let room = BATCH_MAX - collected.len();
+            collected.extend(std::iter::from_fn(|| queue.try_recv().ok()).take(room));
+        }
+        is_busy = collected.len() > 1;
+        in_flight.push(process_by_token(&forwarder, collected));
+    }
+}
+
+/// Proposes commands in their order. An entry has one token.
+async fn process_by_token(forwarder: &Forwarder, mut proposals: Vec<Proposal>) {
+    while let Some(first) = proposals.first() {
+        let token = first.token.clone();
+        let end = proposals.iter().position(|proposal| proposal.token != token).unwrap_or(proposals.len());
+        let one = proposals.drain(..end).map(|proposal| (proposal.command, proposal.answer));
+        let (batch, answers): (Vec<_>, Vec<_>) = one.unzip();
+        process(forwarder, token.as_ref(), &batch, answers).await;
     }
 }
 

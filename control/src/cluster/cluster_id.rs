@@ -47,7 +47,7 @@ pub(super) async fn run(cluster: Cluster, path: Option<PathBuf>, stop: Cancellat
         tokio::select! {
             () = stop.cancelled() => return,
             changed = leadership.changed() => if changed.is_err() { return },
-            () = tokio::time::sleep(INTERVAL) => {}
+            () = tokio::time::sleep(INTERVAL), if own.is_empty() || !cluster.is_leader() => {}
         }
     }
 }

@@ -6,22 +6,24 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
-use callboard_consensus::{Role, Status};
+use callboard_consensus::{Leadership, Peer, Role, Status};
+use callboard_proto::NodeName;
 use callboard_proto::api::query::Consistency;
 use callboard_proto::text::Text;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 
-use super::access_control::{AccessControl, NameLookup};
+use super::access_control::{AccessControl, NameLookup, StreamHandler};
 use super::batch::Proposal;
 use super::bootstrap_promise::BootstrapPromise;
 use super::error::Error;
 use super::gossip::{Gossip, MemberInfo, MemberList, TimedBroadcast};
 use super::health_history::HealthHistory;
-use super::leader_forwarding::Forwarder;
+use super::leader_forwarding::{Forwarder, Leader};
 use super::leader_memory::LeaderMemory;
 use super::lock_delay::LockDelays;
+use super::log_entry;
 use super::read_barrier::ReadBarriers;
 use super::rpc::ReadGuarantee;
 use crate::acl::Secret;
@@ -49,6 +51,7 @@ pub(super) struct Shared {
     pub(super) leader_memory: OnceLock<Weak<dyn LeaderMemory>>,
     pub(super) access_control: OnceLock<Weak<dyn AccessControl>>,
     pub(super) name_lookup: OnceLock<NameLookup>,
+    pub(super) stream_handler: OnceLock<StreamHandler>,
     pub(super) bootstrap_promise: BootstrapPromise,
     /// Whether this node is leaving the cluster.
     pub(super) leaving: AtomicBool,
@@ -85,6 +88,14 @@ impl Cluster {
     /// See [`Error`] for whether the write took effect.
     pub async fn propose_for(&self, caller: Secret, command: Command) -> Result<Outcome, Error> {
         self.propose_with(Some(caller).filter(|_| self.is_agent()), command).await
+    }
+
+    /// Writes what this node has decided from its memory as leader, such as an expiry. The commands are never forwarded:
+    /// another leader may have promised otherwise since.
+    pub(crate) async fn propose_as_leader(&self, commands: &[Command]) -> Result<(), Error> {
+        let Leader::Local(term) = self.forwarder.leader() else { return Err(Error::NoLeader) };
+        let entry = log_entry::encode(commands).expect("commands are plain data and always encode");
+        self.forwarder.propose(entry, term).await.map(|_| ()).map_err(|error| Error::Propose(Arc::new(error)))
     }
 
     async fn propose_with(&self, token: Option<Secret>, command: Command) -> Result<Outcome, Error> {
@@ -188,16 +199,34 @@ impl Cluster {
         self.shared.stop_reason.get().cloned()
     }
 
+    /// Whether the log of this node was damaged, and a leader has not repaired it yet.
+    #[must_use]
+    pub fn is_repairing(&self) -> bool {
+        self.forwarder.raft.is_repairing()
+    }
+
     /// The state of the consensus engine.
     #[must_use]
     pub fn status(&self) -> Status {
         self.status.borrow().clone()
     }
 
-    /// Follows the state of the consensus engine.
+    /// Follows the state of the consensus engine. Its log indexes are current, but their changes wake no receiver.
     #[must_use]
     pub fn subscribe(&self) -> watch::Receiver<Status> {
         self.status.clone()
+    }
+
+    /// Follows which node leads; it changes only with the leader.
+    #[must_use]
+    pub fn leadership(&self) -> watch::Receiver<Leadership> {
+        self.forwarder.raft.subscribe_leadership()
+    }
+
+    /// The name of a peer, if gossip knows it.
+    #[must_use]
+    pub fn name_of(&self, peer: &Peer) -> Option<NodeName> {
+        self.members().by_raft_id(peer.id).map(|member| member.name.clone())
     }
 
     /// The identity of this node in the Raft log: a random number, generated once and never reused.
@@ -246,7 +275,7 @@ impl Cluster {
         self.status.borrow().voters.iter().map(|voter| self.address_of(voter)).collect()
     }
 
-    pub(super) fn address_of(&self, peer: &callboard_consensus::Peer) -> String {
+    pub(super) fn address_of(&self, peer: &Peer) -> String {
         if peer.id == self.node_id() {
             return self.shared.local.rpc.to_string();
         }

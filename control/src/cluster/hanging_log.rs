@@ -14,7 +14,7 @@ use super::handle::Cluster;
 
 /// How long a write may take. A healthy disk needs milliseconds.
 const WRITE_MAX: Duration = Duration::from_secs(2);
-/// How often the present write is looked at.
+/// How often a write that takes too long is looked at.
 const LOOK: Duration = Duration::from_millis(250);
 /// How often the warning is repeated.
 const REPEAT: Duration = Duration::from_secs(10);
@@ -28,9 +28,11 @@ pub(super) fn hangs(cluster: &Cluster) -> bool {
 pub(super) async fn run(cluster: Cluster, stop: CancellationToken) {
     let mut warned: Option<Instant> = None;
     loop {
+        // No write can be overdue earlier.
+        let pause = WRITE_MAX.saturating_sub(cluster.forwarder.raft.write_time()).max(LOOK);
         tokio::select! {
             () = stop.cancelled() => return,
-            () = tokio::time::sleep(LOOK) => {}
+            () = tokio::time::sleep(pause) => {}
         }
         if !hangs(&cluster) {
             if warned.take().is_some() {

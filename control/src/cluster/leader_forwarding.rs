@@ -211,6 +211,8 @@ impl Forwarder {
                 Attempt::Failed(error) => return Err(error),
                 Attempt::NotWritten => {}
                 Attempt::Unknown { term, bound, reason } => match self.settle(pending, term).await {
+                    #[cfg(feature = "bugs")]
+                    Effect::Applied(_) if callboard_consensus::bugs::Bug::AppliedTwice.is_on() => continue,
                     Effect::Applied(AppliedWrite { answer, log_index }) => {
                         return Ok(CommittedWrite { answer, log_index });
                     }
@@ -253,6 +255,13 @@ impl Forwarder {
     async fn attempt_here(&self, entry: Vec<u8>, term: u64) -> Attempt {
         match self.propose(entry, term).await {
             Ok(write) => Attempt::Written(write),
+            #[cfg(feature = "bugs")]
+            Err(callboard_consensus::Error::OutcomeUnknown { .. })
+                if callboard_consensus::bugs::Bug::DeposedAcknowledgement.is_on() =>
+            {
+                let answer = postcard::to_allocvec(&vec![crate::registry::Outcome::Done]).unwrap_or_default();
+                Attempt::Written(CommittedWrite { answer, log_index: 0 })
+            }
             Err(error) => match RequestError::from(&error) {
                 RequestError::Retry(_) => Attempt::NotWritten,
                 RequestError::OutcomeUnknown(reason) if !matches!(error, callboard_consensus::Error::Fatal { .. }) => {
@@ -334,7 +343,7 @@ impl Forwarder {
         request: &LeaderRequest,
         token: Option<&Secret>,
     ) -> Result<Option<LeaderResponse>, Error> {
-        let call = self.client.call_for(token, to.address, "/internal/errand", encode(request), FORWARD_MAX);
+        let call = self.client.call_for(token, to.address, request.path(), encode(request), FORWARD_MAX);
         match interpret::<LeaderResponse>(self.while_leading(to, call).await) {
             Ok(response) => {
                 self.wait_applied(response.log_index).await?;

@@ -7,8 +7,10 @@ use serde::{Deserialize, Serialize};
 pub trait LeaderMemory: Send + Sync {
     /// Restarts the TTL of a session. Returns whether the session exists.
     fn renew_session(&self, session: &str) -> bool;
-    /// Restarts the TTL of a check.
-    fn heartbeat(&self, node: &NodeName, check: &CheckId) -> HeartbeatOutcome;
+    /// Restarts the TTL of a check, and sets the presence that it depends on.
+    fn heartbeat(&self, node: &NodeName, check: &CheckId, presence: Option<PresenceId>) -> HeartbeatOutcome;
+    /// Records that the connection of a presence has ended.
+    fn presence_lost(&self, presence: PresenceId);
     /// Starts the TTLs of registered checks.
     fn checks_registered(&self, node: &NodeName, checks: &[CheckId]);
 }
@@ -23,3 +25,7 @@ pub enum HeartbeatOutcome {
     /// The leader has no TTL for the check.
     Unknown,
 }
+
+/// Identifies a presence: an open request that ends with its process.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct PresenceId(pub u64);

@@ -12,7 +12,7 @@ use callboard_proto::{CheckId, NodeName};
 use super::access_control::Agent;
 use super::error::Error;
 use super::handle::Cluster;
-use super::leader_memory::{HeartbeatOutcome, LeaderMemory};
+use super::leader_memory::{HeartbeatOutcome, LeaderMemory, PresenceId};
 use super::rpc::{LeaderRequest, LeaderResponse, LeaderResult, ReadGuarantee, RequestError};
 use crate::registry::{Command, KvCondition, Outcome, TxnFault, TxnOp, TxnOutcome};
 
@@ -49,15 +49,37 @@ impl Cluster {
         Ok(self.ask_leader(request).await? == LeaderResult::Confirmed(true))
     }
 
-    /// Restarts the TTL of a check.
+    /// Restarts the TTL of a check, and sets the presence that it depends on.
     ///
     /// # Errors
     /// When no leader can be reached.
-    pub async fn heartbeat(&self, node: NodeName, id: CheckId) -> Result<HeartbeatOutcome, Error> {
-        match self.ask_leader(LeaderRequest::Heartbeat { node, id }).await? {
+    pub async fn heartbeat(
+        &self,
+        node: NodeName,
+        id: CheckId,
+        presence: Option<PresenceId>,
+    ) -> Result<HeartbeatOutcome, Error> {
+        let plain = LeaderRequest::Heartbeat { node: node.clone(), id: id.clone() };
+        let result = match presence {
+            None => self.ask_leader(plain).await,
+            Some(presence) => match self.ask_leader(LeaderRequest::PresentHeartbeat { node, id, presence }).await {
+                // A leader of an earlier release knows no presences.
+                Err(Error::Forwarded(_)) => self.ask_leader(plain).await,
+                result => result,
+            },
+        };
+        match result? {
             LeaderResult::Heartbeat(outcome) => Ok(outcome),
             _ => Err(Error::unexpected_response()),
         }
+    }
+
+    /// Reports that the connection of a presence has ended.
+    ///
+    /// # Errors
+    /// When no leader can be reached, or it knows no presences.
+    pub async fn presence_lost(&self, presence: PresenceId) -> Result<(), Error> {
+        self.ask_leader(LeaderRequest::PresenceLost { presence }).await.map(|_| ())
     }
 
     /// Starts the TTLs of checks that were just registered; known ones start again.
@@ -99,7 +121,14 @@ impl Cluster {
         let mut log_index = 0;
         let result = match request {
             LeaderRequest::RenewSession { id } => LeaderResult::Confirmed(memory()?.renew_session(&id)),
-            LeaderRequest::Heartbeat { node, id } => LeaderResult::Heartbeat(memory()?.heartbeat(&node, &id)),
+            LeaderRequest::Heartbeat { node, id } => LeaderResult::Heartbeat(memory()?.heartbeat(&node, &id, None)),
+            LeaderRequest::PresentHeartbeat { node, id, presence } => {
+                LeaderResult::Heartbeat(memory()?.heartbeat(&node, &id, Some(presence)))
+            }
+            LeaderRequest::PresenceLost { presence } => {
+                memory()?.presence_lost(presence);
+                LeaderResult::Done
+            }
             LeaderRequest::ChecksRegistered { node, ids } => {
                 memory()?.checks_registered(&node, &ids);
                 LeaderResult::Done
@@ -138,6 +167,8 @@ impl Cluster {
             | LeaderRequest::Transact { .. }
             | LeaderRequest::RenewSession { .. }
             | LeaderRequest::Heartbeat { .. }
+            | LeaderRequest::PresentHeartbeat { .. }
+            | LeaderRequest::PresenceLost { .. }
             | LeaderRequest::ChecksRegistered { .. }
             | LeaderRequest::Health => true,
         }

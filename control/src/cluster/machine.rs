@@ -124,8 +124,12 @@ impl Machine for RegistryMachine {
         let restored = Registry::read_from(from).map_err(|error| Error::new(ErrorKind::InvalidData, error))?;
         self.registry = restored.replacing(&self.registry);
         self.publish();
-        self.hub.abandon();
         self.outcomes.give_up();
+        #[cfg(feature = "bugs")]
+        if callboard_consensus::bugs::Bug::LostWakeUp.is_on() {
+            return Ok(());
+        }
+        self.hub.abandon();
         Ok(())
     }
 }

@@ -39,12 +39,13 @@ mod recovery;
 mod rpc;
 mod server_info;
 mod servers;
+pub mod sockets;
 mod start;
 #[cfg(test)]
 mod tests;
 mod write_outcomes;
 
-pub use access_control::{AccessControl, Agent, AgentResponse, NameLookup};
+pub use access_control::{AccessControl, Agent, AgentResponse, NameLookup, StreamHandler};
 pub use error::Error;
 pub use gossip::{
     BROADCAST_MAX, Broadcast, Gossip, GossipOptions, GossipSockets, JoinError, KeyError, KeyOperation, KeyReport,
@@ -52,7 +53,7 @@ pub use gossip::{
 };
 pub use handle::{Cluster, View};
 pub use join::retry_join;
-pub use leader_memory::{HeartbeatOutcome, LeaderMemory};
+pub use leader_memory::{HeartbeatOutcome, LeaderMemory, PresenceId};
 pub use leave::ForceLeaveError;
 pub use options::{BootstrapMode, ClusterOptions, Network};
 pub use rpc::RpcTls;

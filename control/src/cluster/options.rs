@@ -5,10 +5,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use callboard_proto::NodeName;
-use tokio::net::TcpListener;
 
 use super::gossip::{GossipOptions, GossipSockets, Keyring};
 use super::rpc::RpcTls;
+use super::sockets::Listener;
 use crate::registry::AutopilotSettings;
 
 /// How a node without a Raft log becomes part of a cluster.
@@ -25,7 +25,7 @@ pub enum BootstrapMode {
 /// The sockets of a node, and what it states about itself.
 pub struct Network {
     /// Receives internal requests: Raft messages and forwarded requests.
-    pub rpc: TcpListener,
+    pub rpc: Box<dyn Listener>,
     /// The sockets of gossip.
     pub gossip: GossipSockets,
     /// Certificates for internal requests; without them, requests are not encrypted.
@@ -56,6 +56,8 @@ pub struct Network {
 pub struct ClusterOptions {
     /// The folder of log and checkpoints; `None` keeps everything in memory.
     pub data_dir: Option<PathBuf>,
+    /// The settings of the Raft log, as far as the other fields do not decide them.
+    pub consensus: callboard_consensus::Options,
     /// How the node becomes part of a cluster.
     pub bootstrap: BootstrapMode,
     /// Sockets and identity.
@@ -73,11 +75,11 @@ impl ClusterOptions {
     /// For tests: a cluster of one node in memory, on free loopback ports.
     pub(crate) async fn alone() -> ClusterOptions {
         let any = std::net::SocketAddr::from(([127, 0, 0, 1], 0));
-        let tcp = TcpListener::bind(any).await.unwrap();
+        let tcp = tokio::net::TcpListener::bind(any).await.unwrap();
         let udp = tokio::net::UdpSocket::bind(any).await.unwrap();
         let network = Network {
-            rpc: TcpListener::bind(any).await.unwrap(),
-            gossip: GossipSockets { udp, tcp },
+            rpc: Box::new(tokio::net::TcpListener::bind(any).await.unwrap()),
+            gossip: GossipSockets::new(udp, tcp),
             tls: None,
             connections_per_address: 1024,
             keyring: Keyring::open(super::gossip::KeyringOptions::default()).unwrap(),
@@ -94,6 +96,7 @@ impl ClusterOptions {
         let autopilot = AutopilotSettings::default();
         ClusterOptions {
             data_dir: None,
+            consensus: callboard_consensus::Options::default(),
             bootstrap: BootstrapMode::Alone,
             network,
             leader_wait,

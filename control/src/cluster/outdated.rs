@@ -13,16 +13,22 @@ use super::handle::Cluster;
 use super::rpc::Parties;
 use crate::identity::node_uuid;
 
-/// The time between two statements.
+/// The least time between two statements.
 const INTERVAL: Duration = Duration::from_secs(1);
 
 /// States regularly which entries this node keeps, until stopped.
 pub(super) async fn run(cluster: Cluster, stop: CancellationToken) {
+    let raft = &cluster.forwarder.raft;
+    let mut status = raft.subscribe();
     loop {
-        cluster.gossip.state_kept(cluster.forwarder.raft.kept_index());
-        tokio::select! {
-            () = stop.cancelled() => return,
-            () = tokio::time::sleep(INTERVAL) => {}
+        let kept = raft.kept_index();
+        cluster.gossip.state_kept(kept);
+        let has_more = async {
+            tokio::time::sleep(INTERVAL).await;
+            status.wait_for(|status| status.applied != kept).await.is_ok()
+        };
+        if stop.run_until_cancelled(has_more).await != Some(true) {
+            return;
         }
     }
 }
@@ -30,9 +36,11 @@ pub(super) async fn run(cluster: Cluster, stop: CancellationToken) {
 impl Cluster {
     /// Checks that neither the sender nor this node lacks entries that it stated to keep. Stops this node if it does.
     pub(super) fn check_data(&self, parties: &Parties) -> Result<(), String> {
+        // A node with a damaged log knows what it lacks, and does not vote.
+        let is_repairing = self.is_repairing();
         // The status may lag behind what this node has just acknowledged.
         let own = self.forwarder.raft.last_index();
-        if is_outdated(own, parties.receiver_kept) {
+        if !is_repairing && is_outdated(own, parties.receiver_kept) {
             let reason = format!(
                 "the data folder ends at log entry {own}, but this server has already acknowledged entry {}; the folder was \
                  probably restored from a copy. The next start joins the cluster as a new server",

@@ -39,6 +39,10 @@ impl ReadBarriers {
 
     /// Waits until this node shows every write that was acknowledged before the call.
     pub(super) async fn wait(&self, guarantee: ReadGuarantee) -> Result<(), Error> {
+        #[cfg(feature = "bugs")]
+        if callboard_consensus::bugs::Bug::StaleRead.is_on() && self.forwarder.raft.quorum_silence().is_some() {
+            return Ok(());
+        }
         let deadline = self.forwarder.deadline();
         loop {
             match self.forwarder.leader() {

@@ -59,6 +59,10 @@ pub(super) async fn run(cluster: Cluster, initial_autopilot: AutopilotSettings, 
             cluster.shared.health_history.clear();
         }
         if let Some(since) = leading_since {
+            if !cluster.status.borrow().settled {
+                let finished = cluster.forwarder.raft.finish_change().await;
+                complete &= succeeded(finished, "completing a change of the voters failed; retrying");
+            }
             seen.retain(|id, _| members.by_raft_id(*id).is_some());
             for member in members.iter() {
                 let seen_for = seen.entry(member.info.raft_id).or_insert_with(Instant::now).elapsed();

@@ -48,6 +48,13 @@ impl Cluster {
     /// # Errors
     /// See [`Error`] for whether the transfer took effect.
     pub async fn transfer_leader(&self, to: Option<u64>) -> Result<bool, Error> {
-        Ok(self.ask_leader(LeaderRequest::TransferLeadership { to }).await? == LeaderResult::Confirmed(true))
+        let leader = || self.status.borrow().leader.as_ref().map(|leader| leader.id);
+        let before = leader();
+        match self.ask_leader(LeaderRequest::TransferLeadership { to }).await {
+            Ok(result) => Ok(result == LeaderResult::Confirmed(true)),
+            // This node may learn of the new leader before the old one responds.
+            Err(_) if leader().is_some_and(|now| before != Some(now) && to.is_none_or(|to| to == now)) => Ok(true),
+            Err(error) => Err(error),
+        }
     }
 }

@@ -21,7 +21,7 @@ use super::machine::RegistryMachine;
 use super::observer::{Feed, Stored};
 use super::options::{BootstrapMode, ClusterOptions};
 use super::read_barrier::ReadBarriers;
-use super::rpc::{self, PeerAddresses, RpcClient};
+use super::rpc::{self, RpcClient};
 use super::write_outcomes::WriteOutcomes;
 use super::{
     batch, bootstrap, cluster_id, coordinates, hanging_log, join, known_members, operator_log, outdated, reconcile,
@@ -38,16 +38,15 @@ impl Cluster {
     /// # Errors
     /// When the data folder is in use, unreadable or unwritable; its content is unchanged.
     pub async fn start(options: ClusterOptions) -> Result<Cluster, callboard_consensus::Error> {
-        let ClusterOptions { data_dir, bootstrap, network, leader_wait, raft_multiplier, autopilot } = options;
-        let default = Options::default();
+        let ClusterOptions { data_dir, consensus, bootstrap, network, leader_wait, raft_multiplier, autopilot } =
+            options;
         let (hub, waker) = Hub::new();
         tokio::spawn(waker);
         let registry = Arc::new(ArcSwap::from_pointee(Registry::default()));
         let lock_delays = LockDelays::default();
         let outcomes = WriteOutcomes::default();
         let machine = RegistryMachine::new(registry.clone(), hub.clone(), lock_delays.clone(), outcomes.clone());
-        let port = |address: std::io::Result<SocketAddr>| address.map_or(0, |address| address.port());
-        let rpc = SocketAddr::new(network.advertise, port(network.rpc.local_addr()));
+        let rpc = SocketAddr::new(network.advertise, network.rpc.port());
         let folder = data_dir.clone();
         // A client agent without a copy of the registry has nothing that binds it to a cluster.
         let id_file = data_dir.as_deref().filter(|_| !network.observer).map(cluster_id::path);
@@ -59,12 +58,13 @@ impl Cluster {
             data_dir,
             address: rpc.to_string(),
             bootstrap: if bootstrap == BootstrapMode::Alone { Bootstrap::Alone } else { Bootstrap::Wait },
-            heartbeat: default.heartbeat * raft_multiplier,
-            election_min: default.election_min * raft_multiplier,
-            election_max: default.election_max * raft_multiplier,
-            ..default
+            // It grows half as fast, because autopilot's limit for the last contact does not grow at all.
+            heartbeat: consensus.heartbeat * raft_multiplier.max(2) / 2,
+            election_min: consensus.election_min * raft_multiplier,
+            election_max: consensus.election_max * raft_multiplier,
+            ..consensus
         };
-        let client = RpcClient::new(PeerAddresses::default(), network.tls.clone());
+        let client = RpcClient::new(network.gossip.dialer.clone(), network.tls.clone());
         let client = if network.server { client } else { client.of_agent(&network.name) };
         let recovering =
             RegistryMachine::new(Arc::default(), hub.clone(), LockDelays::default(), WriteOutcomes::default());
@@ -83,7 +83,7 @@ impl Cluster {
             name: network.name.to_string(),
             node_id: network.node_id.unwrap_or_else(|| node_uuid(raft.node_id())),
             datacenter: network.datacenter,
-            gossip: SocketAddr::new(network.advertise, port(network.gossip.tcp.local_addr())),
+            gossip: SocketAddr::new(network.advertise, network.gossip.tcp.port()),
             rpc,
             wan_port: network.wan_port,
             raft_id: raft.node_id(),
@@ -108,13 +108,14 @@ impl Cluster {
         let forwarder = Forwarder::new(raft.clone(), client, outcomes, leader_wait, feed);
         let (proposals, received) = mpsc::channel(batch::QUEUE_MAX);
         tokio::spawn(batch::run(forwarder.clone(), received));
-        let status = raft.subscribe();
+        let status = raft.subscribe_changes();
         lock_delays.record_while_leading(status.clone());
         let shared = Arc::new(Shared {
             local,
             leader_memory: OnceLock::new(),
             access_control: OnceLock::new(),
             name_lookup: OnceLock::new(),
+            stream_handler: OnceLock::new(),
             bootstrap_promise: BootstrapPromise::default(),
             leaving: AtomicBool::new(false),
             stop_reason: OnceLock::new(),

@@ -6,6 +6,7 @@ use serde_json::{Map, Value};
 use super::error::{ConfigError, invalid};
 use super::file::FileConfig;
 use super::parse::fallback;
+use crate::connect::TRUST_DOMAIN;
 
 /// The service mesh.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -40,11 +41,16 @@ impl ConnectSettings {
                 return Err(invalid("connect.ca_provider", reason));
             }
         }
-        let ca_config = match &keys.ca_config {
+        let mut ca_config = match &keys.ca_config {
             None => Map::new(),
             Some(Value::Object(map)) => map.clone(),
             Some(_) => return Err(invalid("connect.ca_config", "must be an object")),
         };
+        // Programs that start a node for their tests give it. It becomes part of certificates, so only a UUID is used.
+        let given = ca_config.remove(TRUST_DOMAIN);
+        if let Some(Ok(id)) = given.as_ref().and_then(Value::as_str).map(uuid::Uuid::try_parse) {
+            ca_config.insert(TRUST_DOMAIN.to_owned(), id.to_string().into());
+        }
         Ok(ConnectSettings {
             enabled: keys.enabled.unwrap_or(true),
             ca_config: CaConfig(ca_config),

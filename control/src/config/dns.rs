@@ -10,27 +10,27 @@ keys! {
     /// The keys of `dns_config`.
     #[derive(Debug)]
     pub struct DnsConfig {
-        /// The TTL of answers about nodes.
+        /// The TTL of answers about nodes. Default: `"0s"`.
         pub node_ttl: Option<GoDuration>,
         /// The TTL of answers about services, by name, by `prefix*`, or `*`.
         pub service_ttl: BTreeMap<String, GoDuration>,
-        /// Leaves out instances with status `warning`.
+        /// Leaves out instances with status `warning`. Default: `false`.
         pub only_passing: Option<bool>,
-        /// Sets the truncated flag when answers are dropped.
+        /// Sets the truncated flag when answers are dropped. Default: `false`.
         pub enable_truncate: Option<bool>,
-        /// The most records in a UDP answer without EDNS.
+        /// The most records in a UDP answer without EDNS. Default: `3`.
         pub udp_answer_limit: Option<usize>,
-        /// The most addresses in any answer.
+        /// The most addresses in any answer; 0 is unlimited. Default: `0`.
         pub a_record_limit: Option<usize>,
-        /// The timeout of one recursor.
+        /// The timeout of one recursor. Default: `"2s"`.
         pub recursor_timeout: Option<GoDuration>,
-        /// `sequential` or `random`.
+        /// The order in which recursors are asked: `sequential` or `random`. Default: `"sequential"`.
         pub recursor_strategy: Option<String>,
-        /// Disables name compression.
+        /// Disables name compression. Default: `false`.
         pub disable_compression: Option<bool>,
-        /// Adds a node's metadata as TXT records.
+        /// Adds a node's metadata as TXT records. Default: `true`.
         pub enable_additional_node_meta_txt: Option<bool>,
-        /// The start-of-authority record.
+        /// The start-of-authority record, with times in seconds.
         pub soa: SoaConfig,
     }
     unneeded {
@@ -46,13 +46,13 @@ keys! {
     /// The keys of `dns_config.soa`, in seconds.
     #[derive(Debug)]
     pub struct SoaConfig {
-        /// The refresh interval of secondary servers.
+        /// The refresh interval of secondary servers. Default: `3600`.
         pub refresh: Option<u32>,
-        /// Their retry interval.
+        /// Their retry interval. Default: `600`.
         pub retry: Option<u32>,
-        /// When they stop serving the zone.
+        /// When they stop serving the zone. Default: `86400`.
         pub expire: Option<u32>,
-        /// The TTL of negative answers.
+        /// The TTL of negative answers. Default: `0`.
         pub min_ttl: Option<u32>,
     }
 }

@@ -19,103 +19,187 @@ const ONE_DATACENTER: &str = "only one datacenter is supported";
 const OWN_LOG: &str = "it tunes Consul's log store, which is not used";
 const OWN_GOSSIP: &str = "gossip timing cannot be changed";
 const COMMERCIAL: &str = "a feature of Consul Enterprise";
+const OWN_BUILD: &str = "the program states its own version";
 const NO_CALL_HOME: &str = "no data is reported to any service";
 
 keys! {
     /// One configuration file, or all files merged.
     pub(super) struct FileConfig {
         // Identity.
+        /// The name of this node, unique in the cluster. Default: the host name.
         pub(super) node_name: Option<String>,
+        /// The UUID of this node. Default: random, kept in the data folder.
         pub(super) node_id: Option<String>,
+        /// Metadata of this node, such as its `zone`.
         pub(super) node_meta: BTreeMap<String, String>,
+        /// The name of the datacenter, the same on all nodes. Default: `"dc1"`.
         pub(super) datacenter: Option<String>,
+        /// Must be equal to `datacenter`.
         pub(super) primary_datacenter: Option<String>,
+        /// The domain of DNS names. Default: `"consul"`.
         pub(super) domain: Option<String>,
+        /// A second domain with the same names.
         pub(super) alt_domain: Option<String>,
+        /// The folder for the state of this node; required without `-dev`.
         pub(super) data_dir: Option<PathBuf>,
+        /// A file that gets the process id.
         pub(super) pid_file: Option<PathBuf>,
         // Addresses and ports.
+        /// The address of the ports for other nodes, or a template such as `{{ GetPrivateIP }}`. Default: `"0.0.0.0"`.
         pub(super) bind_addr: Option<String>,
+        /// The address by which other nodes reach this one. Default: `bind_addr`, or an address of the host.
         pub(super) advertise_addr: Option<String>,
+        /// The tagged address `wan` of this node. Default: the advertised address.
         pub(super) advertise_addr_wan: Option<String>,
+        /// The addresses of HTTP, DNS and gRPC, separated by spaces. Default: `"127.0.0.1"`.
         pub(super) client_addr: Option<String>,
+        /// The address of the gossip port. Default: as `bind_addr`.
         pub(super) serf_lan: Option<String>,
+        /// Addresses that replace `client_addr` for one interface.
         pub(super) addresses: AddressKeys,
+        /// The ports. 0 picks a free one, and -1 turns a port for clients off.
         pub(super) ports: PortKeys,
+        /// Owner and permissions of the Unix sockets in `addresses`.
         pub(super) unix_sockets: SocketKeys,
+        /// Adds the header `X-Consul-Translate-Addresses` to responses. Default: `false`.
         pub(super) translate_wan_addrs: Option<bool>,
         // Logging.
+        /// `trace`, `debug`, `info`, `warn` or `err`; the variable `CALLBOARD_LOG` sets levels by target instead. Default:
+        /// `"info"`.
         pub(super) log_level: Option<String>,
+        /// Writes the log as lines of JSON. Default: `false`.
         pub(super) log_json: Option<bool>,
+        /// A file or folder that gets the log in addition to standard error.
         pub(super) log_file: Option<PathBuf>,
+        /// The size at which the log file is rotated; 0 is unlimited. Default: `0`.
         pub(super) log_rotate_bytes: Option<u64>,
+        /// The age at which the log file is rotated. Default: `"24h"`.
         pub(super) log_rotate_duration: Option<GoDuration>,
+        /// The number of rotated files to keep; 0 keeps all, -1 none. Default: `0`.
         pub(super) log_rotate_max_files: Option<i64>,
         // DNS.
+        /// The addresses of DNS servers for names outside the domain.
         pub(super) recursors: Vec<String>,
+        /// The answers of the DNS server.
         pub(super) dns_config: DnsConfig,
         // Blocking queries.
+        /// The wait of a blocking query that sets none. Default: `"5m"`.
         pub(super) default_query_time: Option<GoDuration>,
+        /// The longest wait of a blocking query, at most 24h. Default: `"10m"`.
         pub(super) max_query_time: Option<GoDuration>,
         // Checks and services.
+        /// Allows checks that run a program, also those registered over HTTP. Default: `false`.
         pub(super) enable_script_checks: Option<bool>,
+        /// Allows checks that run a program, only from configuration files. Default: `false`.
         pub(super) enable_local_script_checks: Option<bool>,
+        /// Refuses the commands of `callboard exec`. Default: `true`.
         pub(super) disable_remote_exec: Option<bool>,
+        /// How long a new output of a check with the same status may wait to be written. Default: `"5m"`.
         pub(super) check_update_interval: Option<GoDuration>,
+        /// The bytes of a check's output that are kept, at most 4096. Default: `4096`.
         pub(super) check_output_max_size: Option<u64>,
+        /// Keeps no output of checks. Default: `false`.
         pub(super) discard_check_output: Option<bool>,
+        /// The shortest TTL that a session may have. Default: `"10s"`.
         pub(super) session_ttl_min: Option<GoDuration>,
+        /// A service to register, with the fields of `/v1/agent/service/register`; may be repeated.
         pub(super) service: Vec<Value>,
+        /// Several services to register.
         pub(super) services: Vec<Value>,
+        /// A check to register, with the fields of `/v1/agent/check/register`; may be repeated.
         pub(super) check: Vec<Value>,
+        /// Several checks to register.
         pub(super) checks: Vec<Value>,
+        /// The config entries of a new cluster.
         pub(super) config_entries: EntryKeys,
         // Cluster.
+        /// Makes this node a server, which stores the registry and votes. Default: `false`.
         pub(super) server: Option<bool>,
+        /// Starts a cluster with this server alone. Default: `false`.
         pub(super) bootstrap: Option<bool>,
+        /// Starts a cluster once so many servers know each other.
         pub(super) bootstrap_expect: Option<u64>,
+        /// Addresses of members to join; the start fails if none answers.
         pub(super) start_join: Vec<String>,
+        /// Addresses or DNS names of members to join, tried until one answers.
         pub(super) retry_join: Vec<String>,
+        /// The pause between two attempts to join. Default: `"30s"`.
         pub(super) retry_interval: Option<GoDuration>,
+        /// The number of attempts after which the node stops; 0 is unlimited. Default: `0`.
         pub(super) retry_max: Option<u64>,
+        /// Turns off the estimates of round trip times. Default: `false`.
         pub(super) disable_coordinates: Option<bool>,
+        /// The time after which a failed node is removed, at least 8h. Default: `"72h"`.
         pub(super) reconnect_timeout: Option<GoDuration>,
+        /// Leaves the cluster at SIGTERM. Default: true, but false on servers.
         pub(super) leave_on_terminate: Option<bool>,
+        /// Stays a member at SIGINT. Default: false, but true on servers.
         pub(super) skip_leave_on_interrupt: Option<bool>,
+        /// An older name of `read_replica`.
         pub(super) non_voting_server: Option<bool>,
+        /// Keeps a copy of the registry and answers reads, but never votes. Default: `false`.
         pub(super) read_replica: Option<bool>,
+        /// The gossip key, as `callboard keygen` prints it.
         pub(super) encrypt: Option<String>,
+        /// With a key, refuses gossip that is not encrypted. Default: `true`.
         pub(super) encrypt_verify_incoming: Option<bool>,
+        /// With a key, encrypts the gossip that this node sends. Default: `true`.
         pub(super) encrypt_verify_outgoing: Option<bool>,
+        /// Keeps gossip keys in memory only. Default: `false`.
         pub(super) disable_keyring_file: Option<bool>,
+        /// How servers are added, checked and removed.
         pub(super) autopilot: AutopilotKeys,
+        /// The timing of consensus.
         pub(super) performance: PerformanceKeys,
         // Access control and TLS.
+        /// Access control.
         pub(super) acl: AclKeys,
+        /// Certificates, for all interfaces or for each.
         pub(super) tls: TlsKeys,
+        /// An older name of `tls.defaults.ca_file`.
         pub(super) ca_file: Option<PathBuf>,
+        /// An older name of `tls.defaults.ca_path`.
         pub(super) ca_path: Option<PathBuf>,
+        /// An older name of `tls.defaults.cert_file`.
         pub(super) cert_file: Option<PathBuf>,
+        /// An older name of `tls.defaults.key_file`.
         pub(super) key_file: Option<PathBuf>,
+        /// An older name of `tls.defaults.tls_min_version`.
         pub(super) tls_min_version: Option<String>,
+        /// An older name of `tls.defaults.verify_incoming`.
         pub(super) verify_incoming: Option<bool>,
+        /// An older name of `tls.https.verify_incoming`.
         pub(super) verify_incoming_https: Option<bool>,
+        /// An older name of `tls.internal_rpc.verify_incoming`.
         pub(super) verify_incoming_rpc: Option<bool>,
+        /// An older name of `tls.defaults.verify_outgoing`.
         pub(super) verify_outgoing: Option<bool>,
+        /// An older name of `tls.defaults.verify_server_hostname`.
         pub(super) verify_server_hostname: Option<bool>,
+        /// An older name of `tls.defaults.server_name`.
         pub(super) server_name: Option<String>,
+        /// The certificate authority for TLS between services.
         pub(super) connect: ConnectKeys,
+        /// `allow` or `deny`, for calls that no intention matches. Default: as `acl.default_policy`.
         pub(super) default_intention_policy: Option<String>,
         // Limits.
+        /// Limits for clients.
         pub(super) limits: LimitKeys,
+        /// The HTTP API.
         pub(super) http_config: HttpKeys,
+        /// Accepts paths with control characters. Default: `false`.
         pub(super) disable_http_unprintable_char_filter: Option<bool>,
+        /// Metrics in Consul's formats.
         pub(super) telemetry: TelemetryKeys,
+        /// An older name of `ui_config.enabled`.
         pub(super) ui: Option<bool>,
+        /// The web console.
         pub(super) ui_config: UiKeys,
+        /// Reloads the configuration when its files change. Default: `false`.
         pub(super) auto_reload_config: Option<bool>,
     }
     unneeded {
+        ae_interval: "the agent compares its services with the registry by itself",
         advertise_addr_ipv4: "set advertise_addr",
         advertise_addr_ipv6: "set advertise_addr",
         advertise_addr_wan_ipv4: "set advertise_addr_wan",
@@ -124,6 +208,7 @@ keys! {
         audit: COMMERCIAL,
         auto_config: "certificates and tokens are configured in files",
         auto_encrypt: "certificates are configured in files",
+        build_date: OWN_BUILD,
         cache: "every read is answered from this node's copy of the registry",
         cloud: NO_CALL_HOME,
         disable_anonymous_signature: NO_CALL_HOME,
@@ -157,6 +242,7 @@ keys! {
         retry_interval_wan: ONE_DATACENTER,
         retry_join_wan: ONE_DATACENTER,
         retry_max_wan: ONE_DATACENTER,
+        revision: OWN_BUILD,
         rpc: "blocking queries always use change notifications",
         segment: COMMERCIAL,
         segments: COMMERCIAL,
@@ -164,14 +250,20 @@ keys! {
         serf_wan: ONE_DATACENTER,
         serf_wan_allowed_cidrs: ONE_DATACENTER,
         server_rejoin_age_max: "a server can rejoin after any time",
+        snapshot_agent: COMMERCIAL,
         start_join_wan: ONE_DATACENTER,
+        sync_coordinate_interval_min: OWN_GOSSIP,
+        sync_coordinate_rate_target: OWN_GOSSIP,
         syslog_facility: "the log goes to standard error, from where the service manager takes it",
         tls_cipher_suites: "only strong cipher suites are offered",
         tls_prefer_server_cipher_suites: "only strong cipher suites are offered",
         ui_content_path: "the console is served under /ui/",
         ui_dir: "the console is built in",
         use_streaming_backend: "blocking queries always use change notifications",
+        version: OWN_BUILD,
+        version_metadata: OWN_BUILD,
+        version_prerelease: OWN_BUILD,
         watches: "the agent runs no watch handlers; use the command `callboard watch`",
-        xds: "the xDS protocol is not served",
+        xds: "xDS has no settings but ports.grpc and ports.grpc_tls",
     }
 }

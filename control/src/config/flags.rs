@@ -109,6 +109,12 @@ pub struct AgentFlags {
     /// DNS port; 0 picks a free one, -1 disables DNS [default: 8600]
     #[arg(long = "dns-port", env = "CALLBOARD_DNS_PORT", allow_negative_numbers = true, value_name = "PORT")]
     pub dns_port: Option<i64>,
+    /// Port for gRPC applications and Envoy (xDS); 0 picks a free one, -1 disables it [default: -1; with -dev 8502]
+    #[arg(long = "grpc-port", allow_negative_numbers = true, value_name = "PORT")]
+    pub grpc_port: Option<i64>,
+    /// The same with TLS [default: -1]
+    #[arg(long = "grpc-tls-port", allow_negative_numbers = true, value_name = "PORT")]
+    pub grpc_tls_port: Option<i64>,
     /// Port for other control nodes [default: 8300]
     #[arg(long = "server-port", value_name = "PORT")]
     pub server_port: Option<i64>,
@@ -175,12 +181,6 @@ pub struct AgentFlags {
 #[derive(Debug, Clone, Default, Args)]
 #[command(rename_all = "kebab-case")]
 pub struct UnneededFlags {
-    /// Ignored: gRPC is not served
-    #[arg(long = "grpc-port", allow_negative_numbers = true, hide = true)]
-    grpc_port: Option<i64>,
-    /// Ignored: gRPC is not served
-    #[arg(long = "grpc-tls-port", allow_negative_numbers = true, hide = true)]
-    grpc_tls_port: Option<i64>,
     /// Ignored: only one datacenter is supported
     #[arg(long = "join-wan", hide = true)]
     join_wan: Vec<String>,
@@ -268,7 +268,8 @@ impl AgentFlags {
             "pid_file": self.pid_file,
             "ports": {
                 "http": self.http_port, "https": self.https_port, "dns": self.dns_port, "server": self.server_port,
-                "serf_lan": self.serf_lan_port, "serf_wan": self.serf_wan_port,
+                "serf_lan": self.serf_lan_port, "serf_wan": self.serf_wan_port, "grpc": self.grpc_port,
+                "grpc_tls": self.grpc_tls_port,
             },
             "start_join": self.join, "retry_join": self.retry_join, "retry_interval": self.retry_interval,
             "retry_max": self.retry_max, "rejoin_after_leave": self.rejoin, "recursors": self.recursor,
@@ -298,7 +299,6 @@ impl AgentFlags {
 impl UnneededFlags {
     fn tree(&self) -> Value {
         json!({
-            "ports": {"grpc": self.grpc_port, "grpc_tls": self.grpc_tls_port},
             "start_join_wan": some(&self.join_wan), "retry_join_wan": some(&self.retry_join_wan),
             "retry_interval_wan": self.retry_interval_wan, "retry_max_wan": self.retry_max_wan,
             "serf_wan": self.serf_wan_bind, "primary_gateways": some(&self.primary_gateway),

@@ -22,6 +22,8 @@ mod merge;
 mod net;
 mod old_keys;
 mod parse;
+#[cfg(test)]
+mod reference_tests;
 mod resolve;
 mod restart;
 mod schema;

@@ -73,6 +73,10 @@ pub struct NetSettings {
     pub https: Vec<Address>,
     /// The DNS addresses, for UDP and TCP; empty disables DNS.
     pub dns: Vec<SocketAddr>,
+    /// The addresses for gRPC applications and Envoy; empty disables them.
+    pub grpc: Vec<SocketAddr>,
+    /// The same with TLS.
+    pub grpc_tls: Vec<SocketAddr>,
     /// The port for other control nodes.
     pub server_port: u16,
     /// The gossip port.
@@ -104,11 +108,18 @@ impl NetSettings {
             (None, Some(port)) => Ok(client.iter().map(|ip| Address::Ip(SocketAddr::new(*ip, port))).collect()),
             (Some(text), Some(port)) => addresses(&format!("addresses.{name}"), text, port, host),
         };
-        let dns = serve("dns", &file.addresses.dns, port("ports.dns", ports.dns, Some(8600))?)?;
-        let dns = dns.into_iter().map(|address| match address {
-            Address::Ip(address) => Ok(address),
-            Address::Unix(_) => Err(invalid("addresses.dns", "DNS cannot use a Unix socket; set an IP address")),
-        });
+        let serve_ips = |name: &str, own: &Option<String>, port: Option<u16>| {
+            let only_ips = |address| match address {
+                Address::Ip(address) => Ok(address),
+                Address::Unix(_) => {
+                    let what = if name == "dns" { "DNS" } else { "gRPC" };
+                    let reason = format!("{what} cannot use a Unix socket; set an IP address");
+                    Err(invalid(&format!("addresses.{name}"), reason))
+                }
+            };
+            serve(name, own, port)?.into_iter().map(only_ips).collect::<Result<Vec<SocketAddr>, ConfigError>>()
+        };
+        let grpc = port("ports.grpc", ports.grpc, dev.then_some(8502))?;
         Ok(NetSettings {
             bind,
             bind_gossip: one("serf_lan", file.serf_lan.as_deref(), bind, host)?,
@@ -116,7 +127,9 @@ impl NetSettings {
             advertise_wan: one("advertise_addr_wan", file.advertise_addr_wan.as_deref(), advertise, host)?,
             http: serve("http", &file.addresses.http, port("ports.http", ports.http, Some(8500))?)?,
             https: serve("https", &file.addresses.https, port("ports.https", ports.https, None)?)?,
-            dns: dns.collect::<Result<_, _>>()?,
+            dns: serve_ips("dns", &file.addresses.dns, port("ports.dns", ports.dns, Some(8600))?)?,
+            grpc: serve_ips("grpc", &file.addresses.grpc, grpc)?,
+            grpc_tls: serve_ips("grpc_tls", &file.addresses.grpc_tls, port("ports.grpc_tls", ports.grpc_tls, None)?)?,
             client: client.clone(),
             server_port: needed("ports.server", ports.server, 8300)?,
             serf_port: needed("ports.serf_lan", ports.serf_lan, 8301)?,

@@ -52,6 +52,7 @@ pub(super) fn resolve(flags: &AgentFlags, sources: Sources, host: &Host) -> Resu
     let dev = flags.is_dev();
     let Settled { mut file, unneeded, definitions, mut warnings } = sources.finish()?;
     warnings.extend(without_cloud_join(&mut file)?);
+    warnings.extend(TlsSettings::without_certificate(&mut file));
     let connect = ConnectSettings::resolve(&file)?;
     warnings.extend(connect.warning());
     let data_dir = file.data_dir.clone().filter(|path| !path.as_os_str().is_empty());

@@ -40,6 +40,9 @@ pub(super) enum Shape {
 pub(super) struct Key {
     pub(super) name: &'static str,
     pub(super) shape: Shape,
+    /// The doc comment, of which the reference page is made. It may end with `Default: …`.
+    #[cfg(test)]
+    pub(super) about: &'static str,
 }
 
 /// A type that a file can contain.
@@ -79,7 +82,7 @@ macro_rules! keys {
     (
         $(#[$attribute:meta])*
         $vis:vis struct $name:ident {
-            $($(#[$field_attribute:meta])* $field_vis:vis $field:ident: $type:ty,)*
+            $($(#[doc = $doc:literal])* $field_vis:vis $field:ident: $type:ty,)*
         }
         $(unneeded { $($key:ident: $reason:expr,)* })?
     ) => {
@@ -87,7 +90,7 @@ macro_rules! keys {
         #[derive(Clone, Default, PartialEq, serde::Deserialize)]
         #[serde(deny_unknown_fields, default)]
         $vis struct $name {
-            $($(#[$field_attribute])* $field_vis $field: $type,)*
+            $($(#[doc = $doc])* $field_vis $field: $type,)*
         }
 
         impl $crate::config::schema::Shaped for $name {
@@ -95,10 +98,14 @@ macro_rules! keys {
                 $($crate::config::schema::Key {
                     name: stringify!($field),
                     shape: <$type as $crate::config::schema::Shaped>::SHAPE,
+                    #[cfg(test)]
+                    about: concat!($($doc),*),
                 },)*
                 $($($crate::config::schema::Key {
                     name: stringify!($key),
                     shape: $crate::config::schema::Shape::Unneeded($reason),
+                    #[cfg(test)]
+                    about: "",
                 },)*)?
             ]);
         }

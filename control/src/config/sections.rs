@@ -14,12 +14,19 @@ const CACHE: &str = "permissions are read from this node's copy of the registry 
 
 keys! {
     pub(super) struct AclKeys {
+        /// Turns access control on. Default: `false`.
         pub(super) enabled: Option<bool>,
+        /// `allow` or `deny`, for requests that no rule matches. Default: `"allow"`.
         pub(super) default_policy: Option<String>,
+        /// `allow`, `deny`, `extend-cache` or `async-cache`; checked, but without effect.
         pub(super) down_policy: Option<String>,
+        /// Stores the tokens of `acl set-agent-token` in the data folder. Default: `false`.
         pub(super) enable_token_persistence: Option<bool>,
+        /// Requires the permission `list` to list keys. Default: `false`.
         pub(super) enable_key_list_policy: Option<bool>,
+        /// Stores only the hashes of secrets. Default: as the cluster has it.
         pub(super) hide_secrets: Option<bool>,
+        /// The secrets of the tokens that this node uses.
         pub(super) tokens: TokenKeys,
     }
     unneeded {
@@ -33,14 +40,23 @@ keys! {
 
 keys! {
     pub(super) struct TokenKeys {
+        /// A token that may do everything, created with the cluster.
         pub(super) initial_management: Option<String>,
+        /// An older name of `initial_management`.
         pub(super) master: Option<String>,
+        /// For what the agent does by itself.
         pub(super) agent: Option<String>,
+        /// Gives access to this agent while no server answers.
         pub(super) agent_recovery: Option<String>,
+        /// An older name of `agent_recovery`.
         pub(super) agent_master: Option<String>,
+        /// For requests without a token.
         pub(super) default: Option<String>,
+        /// Not used, because there is one datacenter.
         pub(super) replication: Option<String>,
+        /// For services and checks in configuration files.
         pub(super) config_file_service_registration: Option<String>,
+        /// For DNS queries.
         pub(super) dns: Option<String>,
     }
     unneeded {
@@ -50,10 +66,15 @@ keys! {
 
 keys! {
     pub(super) struct AutopilotKeys {
+        /// Removes failed servers from the voters. Default: `true`.
         pub(super) cleanup_dead_servers: Option<bool>,
+        /// The longest time without contact to the leader for a healthy server. Default: `"200ms"`.
         pub(super) last_contact_threshold: Option<GoDuration>,
+        /// The most log entries that a healthy server is behind. Default: `250`.
         pub(super) max_trailing_logs: Option<u64>,
+        /// The number of voters below which none is removed. Default: `0`.
         pub(super) min_quorum: Option<u64>,
+        /// How long a new server must be healthy before it votes. Default: `"10s"`.
         pub(super) server_stabilization_time: Option<GoDuration>,
     }
     unneeded {
@@ -65,20 +86,25 @@ keys! {
 
 keys! {
     pub(super) struct PerformanceKeys {
+        /// A factor from 1 to 10 for election timeouts, for slow networks and disks. Default: `1`.
         pub(super) raft_multiplier: Option<u64>,
+        /// How long a request waits for a leader. Default: `"7s"`.
         pub(super) rpc_hold_timeout: Option<GoDuration>,
     }
     unneeded {
         leave_drain_time: "a leaving node stops as soon as the cluster knows and open requests are answered",
-        grpc_keepalive_interval: "gRPC is not served",
-        grpc_keepalive_timeout: "gRPC is not served",
+        grpc_keepalive_interval: "gRPC connections are checked every 30s",
+        grpc_keepalive_timeout: "gRPC connections are checked every 30s",
     }
 }
 
 keys! {
     pub(super) struct ConnectKeys {
+        /// Issues certificates to services. Default: `true`.
         pub(super) enabled: Option<bool>,
+        /// Only the built-in authority is accepted. Default: `"consul"`.
         pub(super) ca_provider: Option<String>,
+        /// Its first settings, as in `/v1/connect/ca/configuration`.
         pub(super) ca_config: Option<Value>,
     }
     unneeded {
@@ -92,6 +118,7 @@ keys! {
 keys! {
     /// The console.
     pub(super) struct UiKeys {
+        /// Serves the console under `/ui/`. Default: `true`.
         pub(super) enabled: Option<bool>,
     }
     unneeded {
@@ -108,6 +135,7 @@ keys! {
 keys! {
     /// Config entries that are created if none has their name.
     pub(super) struct EntryKeys {
+        /// Entries that are created unless one has their kind and name.
         pub(super) bootstrap: Vec<Value>,
     }
 }
@@ -116,10 +144,15 @@ const NO_RPC: &str = "clients use HTTP; set limits.request_limits";
 
 keys! {
     pub(super) struct LimitKeys {
+        /// The most HTTP connections of one address; 0 is unlimited. Default: `200`.
         pub(super) http_max_conns_per_client: Option<u64>,
+        /// The most connections of one address to `ports.server`; 0 is unlimited. Default: `1024`.
         pub(super) rpc_max_conns_per_client: Option<u64>,
+        /// The largest value of a key in bytes, at most 2 MiB. Default: `524288`.
         pub(super) kv_max_value_size: Option<u64>,
+        /// The largest transaction in bytes, at most 2 MiB. Default: `524288`.
         pub(super) txn_max_req_len: Option<u64>,
+        /// Limits for the rate of requests.
         pub(super) request_limits: RequestKeys,
     }
     unneeded {
@@ -133,18 +166,27 @@ keys! {
 
 keys! {
     pub(super) struct RequestKeys {
+        /// `disabled`; `permissive` logs requests beyond the limits, `enforcing` answers them with 429. Default:
+        /// `"disabled"`.
         pub(super) mode: Option<String>,
+        /// Reads per second; -1 is unlimited. Default: `-1`.
         pub(super) read_rate: Option<f64>,
+        /// Writes per second; -1 is unlimited. Default: `-1`.
         pub(super) write_rate: Option<f64>,
     }
 }
 
 keys! {
     pub(super) struct HttpKeys {
+        /// Headers of every response.
         pub(super) response_headers: BTreeMap<String, String>,
+        /// Prefixes of paths that are answered with 403.
         pub(super) block_endpoints: Vec<String>,
+        /// The networks that may write, such as `10.0.0.0/8`. Default: all.
         pub(super) allow_write_http_from: Vec<String>,
+        /// Further host names by which browsers may use a node that needs no token.
         pub(super) allowed_hosts: Vec<String>,
+        /// The largest headers of a request in bytes, at most 4 MiB. Default: `409600`.
         pub(super) max_header_bytes: Option<u64>,
     }
     unneeded {
@@ -153,50 +195,58 @@ keys! {
 }
 
 const NO_EXPOSE: &str = "checks connect to a service directly, not through its proxy";
-const NO_GRPC: &str = "gRPC (xDS) is not served";
 
 keys! {
     pub(super) struct AddressKeys {
+        /// The addresses of DNS.
         pub(super) dns: Option<String>,
+        /// The addresses of HTTP; `unix:///PATH` is a Unix socket.
         pub(super) http: Option<String>,
+        /// The addresses of HTTPS.
         pub(super) https: Option<String>,
-    }
-    unneeded {
-        grpc: NO_GRPC,
-        grpc_tls: NO_GRPC,
+        /// The addresses of xDS.
+        pub(super) grpc: Option<String>,
+        /// The addresses of xDS with TLS.
+        pub(super) grpc_tls: Option<String>,
     }
 }
 
 keys! {
     pub(super) struct PortKeys {
+        /// The API and the console. Default: `8500`.
         pub(super) http: Option<i64>,
+        /// The same with TLS. Default: `-1`.
         pub(super) https: Option<i64>,
+        /// DNS over UDP and TCP. Default: `8600`.
         pub(super) dns: Option<i64>,
+        /// Consensus and requests between nodes. Default: `8300`.
         pub(super) server: Option<i64>,
+        /// Gossip. Default: `8301`.
         pub(super) serf_lan: Option<i64>,
+        /// Only shown to clients. Default: `8302`.
         pub(super) serf_wan: Option<i64>,
+        /// The first port for a `sidecar_service` that names none. Default: `21000`.
         pub(super) sidecar_min_port: Option<i64>,
+        /// The last such port. Default: `21255`.
         pub(super) sidecar_max_port: Option<i64>,
+        /// xDS for gRPC applications and Envoy; 8502 with `-dev`. Default: `-1`.
+        pub(super) grpc: Option<i64>,
+        /// The same with TLS. Default: `-1`.
+        pub(super) grpc_tls: Option<i64>,
     }
     unneeded {
         expose_min_port: NO_EXPOSE,
         expose_max_port: NO_EXPOSE,
-        grpc: NO_GRPC,
-        grpc_tls: NO_GRPC,
-    }
-}
-
-impl PortKeys {
-    /// Whether a port is disabled (-1).
-    pub(super) fn is_off(&self, port: Option<i64>) -> bool {
-        port.is_some_and(|port| port < 0)
     }
 }
 
 keys! {
     pub(super) struct SocketKeys {
+        /// The numeric id of the owner.
         pub(super) user: Option<String>,
+        /// The numeric id of the group.
         pub(super) group: Option<String>,
+        /// The permissions in octal, such as `"0660"`.
         pub(super) mode: Option<String>,
     }
 }
@@ -205,12 +255,19 @@ const NO_CIRCONUS: &str = "metrics are not sent to Circonus; set statsd_address,
 
 keys! {
     pub(super) struct TelemetryKeys {
+        /// `"0s"` turns `/v1/agent/metrics?format=prometheus` off. Default: `"60s"`.
         pub(super) prometheus_retention_time: Option<GoDuration>,
+        /// Leaves the node name out of the names of gauges. Default: `false`.
         pub(super) disable_hostname: Option<bool>,
+        /// The prefix of all names. Default: `"consul"`.
         pub(super) metrics_prefix: Option<String>,
+        /// A statsd server that gets the metrics by UDP.
         pub(super) statsd_address: Option<String>,
+        /// A DogStatsD server that gets the metrics.
         pub(super) dogstatsd_addr: Option<String>,
+        /// Tags of all metrics for DogStatsD.
         pub(super) dogstatsd_tags: Vec<String>,
+        /// A statsite server that gets the metrics by TCP.
         pub(super) statsite_address: Option<String>,
     }
     unneeded {
@@ -237,26 +294,39 @@ keys! {
 
 keys! {
     pub(super) struct TlsKeys {
+        /// The settings of all interfaces.
         pub(super) defaults: InterfaceKeys,
+        /// The keys of `defaults`, for `ports.https` only.
         pub(super) https: InterfaceKeys,
+        /// The keys of `defaults`, for `ports.server` only.
         pub(super) internal_rpc: InterfaceKeys,
+        /// The keys of `defaults`, for `ports.grpc_tls` only.
+        pub(super) grpc: InterfaceKeys,
     }
     unneeded {
-        grpc: "gRPC is not served",
         enable_agent_tls_for_checks: "checks use the certificates of their own definition",
     }
 }
 
 keys! {
     pub(super) struct InterfaceKeys {
+        /// A PEM file with trusted authorities.
         pub(super) ca_file: Option<PathBuf>,
+        /// A folder with such files.
         pub(super) ca_path: Option<PathBuf>,
+        /// The certificate of this node, PEM.
         pub(super) cert_file: Option<PathBuf>,
+        /// Its private key, PEM.
         pub(super) key_file: Option<PathBuf>,
+        /// `TLSv1_2` or `TLSv1_3`. Default: `"TLSv1_2"`.
         pub(super) tls_min_version: Option<String>,
+        /// Requires a certificate from callers. Default: only between nodes that have certificates.
         pub(super) verify_incoming: Option<bool>,
+        /// Verifies the certificate of a node that is called. Default: `false`.
         pub(super) verify_outgoing: Option<bool>,
+        /// Also requires the name `server.DATACENTER.DOMAIN` from servers. Default: `false`.
         pub(super) verify_server_hostname: Option<bool>,
+        /// Another name to require from servers.
         pub(super) server_name: Option<String>,
     }
     unneeded {

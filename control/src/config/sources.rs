@@ -3,10 +3,9 @@
 //! Files and folders are read in the order given, files of a folder in lexical order, fragments last. The file
 //! extension or the flag -config-format decides the format.
 
-use std::io;
 use std::path::{Path, PathBuf};
 
-use callboard_proto::hcl;
+use callboard_proto::{hcl, json};
 use serde_json::Value;
 
 use super::definitions::Definitions;
@@ -15,6 +14,7 @@ use super::file::FileConfig;
 use super::merge::merge;
 use super::old_keys;
 use super::schema::{self, Unneeded};
+use crate::text_encoding::decode;
 
 /// The largest configuration file, in bytes.
 const FILE_MAX: u64 = 16 * 1024 * 1024;
@@ -49,24 +49,15 @@ impl Format {
 
     fn read(self, text: &str) -> Result<Value, String> {
         match self {
-            Format::Json => serde_json::from_str(text).map_err(|error| error.to_string()),
+            Format::Json => serde_json::from_str(text).map_err(|error| json::reason(&error)),
             // HCL includes JSON.
             Format::Hcl => hcl::parse(text).map_err(|error| error.to_string()),
-            Format::Toml => toml::from_str(text).map_err(|error| error.to_string()),
+            Format::Toml => toml::from_str(text).map_err(|error| {
+                // The limit of the library, which its message does not name.
+                error.to_string().replace("max recursion depth met", "nested deeper than 80 levels")
+            }),
         }
     }
-}
-
-/// The text of a file. Some editors and shells write UTF-16, which a byte-order mark then shows.
-fn utf8(bytes: Vec<u8>) -> io::Result<String> {
-    let unit: fn([u8; 2]) -> u16 = match bytes.get(..2) {
-        Some([0xff, 0xfe]) => u16::from_le_bytes,
-        Some([0xfe, 0xff]) => u16::from_be_bytes,
-        _ => return String::from_utf8(bytes).map_err(|_| io::Error::other("the file is not UTF-8 text")),
-    };
-    let (pairs, rest) = bytes[2..].as_chunks::<2>();
-    let text = char::decode_utf16(pairs.iter().map(|pair| unit(*pair))).collect::<Result<String, _>>();
-    text.ok().filter(|_| rest.is_empty()).ok_or_else(|| io::Error::other("the file is not UTF-16 text"))
 }
 
 /// Templates and spreadsheets write `8080.0`, which Consul takes for the whole number.
@@ -140,13 +131,13 @@ impl Sources {
             let reason = format!("the file has {length} bytes; at most {FILE_MAX} are accepted");
             return Err(ConfigError::Parse { origin, reason });
         }
-        let text = utf8(std::fs::read(path).map_err(failed)?).map_err(failed)?;
+        let text = std::fs::read(path).and_then(decode).map_err(failed)?;
         self.text(origin, &text, format)
     }
 
     /// Parses and merges a text. An empty one sets nothing.
     pub(super) fn text(&mut self, origin: Origin, text: &str, format: Format) -> Result<(), ConfigError> {
-        // Some editors begin a file with a byte-order mark.
+        // A setting on the command line may come from a file that begins with a byte-order mark.
         let text = text.strip_prefix('\u{feff}').unwrap_or(text);
         if text.trim().is_empty() {
             return Ok(());

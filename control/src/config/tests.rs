@@ -101,7 +101,6 @@ fn the_invalid_setting_is_named() {
     check("http_config { block_endpoints = [\"v1/kv\"] }", "http_config.block_endpoints");
     check("tls { https = { cert_file = \"a\" } }", "tls.https: cert_file and key_file must be given together");
     check("verify_incoming = true", "tls.https.verify_incoming: needs ca_file or ca_path");
-    check("ports { https = 8501 }", "tls.https.cert_file: needed because ports.https");
     check("connect { ca_provider = \"vault\" }", "connect.ca_provider: \"vault\" is not supported");
     check("unix_sockets { mode = \"999\" }", "unix_sockets.mode");
     check("node_id = \"x\"", "node_id: \"x\" is not a UUID");
@@ -242,7 +241,7 @@ fn configurations_of_known_test_suites_are_accepted() {
     assert!(config.scripts && config.acl.enabled);
     assert_eq!(config.acl.initial_management.as_ref().map(|token| token.reveal().len()), Some(36));
     assert!(!format!("{config:?}").contains("8a4a0c5e"), "secrets are not shown");
-    assert_eq!(config.notes, ["ports.grpc_tls: gRPC (xDS) is not served"]);
+    assert!(config.notes.is_empty(), "{:?}", config.notes);
 }
 
 #[test]
@@ -311,6 +310,16 @@ fn old_keys_stand_for_the_present_ones() {
     assert!(config.warnings.iter().any(|it| it == warning), "{:?}", config.warnings);
     let present = settle(&dev(), &["acl_default_policy = \"deny\"\nacl {\n default_policy = \"allow\"\n}"]).unwrap();
     assert!(!present.acl.enabled && present.acl.fallback == Fallback::Allow, "the present key takes precedence");
+}
+
+#[test]
+fn test_servers_of_go_programs_start() {
+    let given =
+        r#"{"ports": {"http": 1, "https": 2}, "version": "1.2.3", "connect": {"ca_config": {"cluster_id": "x"}}}"#;
+    let config = settle(&dev(), &[given]).unwrap();
+    assert_eq!(config.warnings, ["ports.https: HTTPS is not served without tls.https.cert_file and key_file"]);
+    assert!(config.net.https.is_empty());
+    assert_eq!(config.notes, ["version: the program states its own version"]);
 }
 
 #[test]

@@ -44,12 +44,15 @@ pub struct TlsInterface {
 }
 
 /// TLS settings per interface.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TlsSettings {
     /// The HTTPS port, and HTTPS requests of this node.
     pub https: TlsInterface,
     /// Connections between control nodes.
     pub internal_rpc: TlsInterface,
+    /// The gRPC port with TLS, or what is wrong with its settings. Releases before 0.4.0 ignored them, so they do not keep
+    /// the node from starting.
+    pub grpc: Result<TlsInterface, String>,
 }
 
 impl TlsSettings {
@@ -67,14 +70,23 @@ impl TlsSettings {
             verify_server_hostname: given.verify_server_hostname.or(file.verify_server_hostname),
             server_name: given.server_name.clone().or_else(|| file.server_name.clone()),
         };
-        let settings = TlsSettings {
+        Ok(TlsSettings {
             https: interface("https", &file.tls.https, &defaults, file.verify_incoming_https)?,
             internal_rpc: interface("internal_rpc", &file.tls.internal_rpc, &defaults, file.verify_incoming_rpc)?,
-        };
-        if !file.ports.is_off(file.ports.https) && file.ports.https.is_some() && settings.https.cert_file.is_none() {
-            return Err(invalid("tls.https.cert_file", "needed because ports.https is set, together with key_file"));
+            grpc: interface("grpc", &file.tls.grpc, &defaults, None).map_err(|error| error.to_string()),
+        })
+    }
+
+    /// Turns off the port of HTTPS if it has no certificate, and returns a warning. Consul listens there, but no client can
+    /// connect, and the test servers of Go programs are configured this way.
+    pub(super) fn without_certificate(file: &mut FileConfig) -> Option<String> {
+        let files = [&file.tls.https.cert_file, &file.tls.defaults.cert_file, &file.cert_file];
+        let has_certificate = files.into_iter().flatten().any(|path| !path.as_os_str().is_empty());
+        if has_certificate || file.ports.https.is_none_or(|port| port < 0) {
+            return None;
         }
-        Ok(settings)
+        file.ports.https = None;
+        Some("ports.https: HTTPS is not served without tls.https.cert_file and key_file".to_owned())
     }
 }
 

@@ -74,8 +74,12 @@ impl Authority {
         if registry.ca_active().is_some() {
             return Ok(registry);
         }
-        let trust_domain = uuid::Uuid::new_v4().to_string();
-        let body = serde_json::json!({"Config": shared.options.first}).to_string();
+        let mut first = shared.options.first.clone();
+        let trust_domain = match first.remove(settings::TRUST_DOMAIN) {
+            Some(serde_json::Value::String(id)) => id,
+            _ => uuid::Uuid::new_v4().to_string(),
+        };
+        let body = serde_json::json!({"Config": first}).to_string();
         let requested = settings::parse(body.as_bytes())?;
         let options = requested.options;
         let root = match &requested.own {

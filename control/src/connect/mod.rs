@@ -18,5 +18,5 @@ pub use authority::{Authority, AuthorityOptions, watch};
 pub use clock::now;
 pub use error::Error;
 pub use leaf::Leaf;
-pub use settings::{CaOptions, SettingsError, check};
-pub use sign::{SignError, domain};
+pub use settings::{CaOptions, SettingsError, TRUST_DOMAIN, check};
+pub use sign::{SignError, domain, service_uri};

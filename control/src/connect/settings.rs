@@ -194,11 +194,16 @@ struct Config {
     csr_max_concurrent: Value,
 }
 
+/// The setting of a configuration file that names the trust domain. The API cannot change it.
+pub const TRUST_DOMAIN: &str = "cluster_id";
+
 /// Checks the settings in a configuration file.
 ///
 /// # Errors
 /// Names the field and what is accepted.
 pub fn check(config: &Map<String, Value>) -> Result<(), String> {
+    let mut config = config.clone();
+    config.remove(TRUST_DOMAIN);
     match parse(serde_json::json!({"Config": config}).to_string().as_bytes()) {
         Ok(_) => Ok(()),
         Err(SettingsError::Decode(text) | SettingsError::Invalid(text)) => Err(text),

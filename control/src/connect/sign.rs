@@ -66,7 +66,8 @@ pub fn domain(trust_domain: &str) -> String {
 }
 
 /// The SPIFFE id of a service.
-pub(super) fn service_uri(trust_domain: &str, datacenter: &str, service: &str) -> String {
+#[must_use]
+pub fn service_uri(trust_domain: &str, datacenter: &str, service: &str) -> String {
     let service = utf8_percent_encode(service, PATH);
     format!("spiffe://{}/ns/default/dc/{datacenter}/svc/{service}", domain(trust_domain))
 }

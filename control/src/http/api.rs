@@ -17,6 +17,7 @@ use super::limits::HttpLimits;
 use super::reply::Failure;
 use super::response_cache::ResponseCache;
 use crate::acl::{Access, Acl, Secret, UnknownToken};
+use crate::change_log::ChangeLog;
 use crate::check::Checks;
 use crate::cluster::{self, Cluster};
 use crate::connect::Authority;
@@ -27,6 +28,7 @@ use crate::log_stream::LogStream;
 use crate::registry::Registry;
 use crate::session::Sessions;
 use crate::telemetry::Telemetry;
+use crate::traffic::TrafficTable;
 
 /// Reloads the configuration; returns why it was rejected.
 pub type Reload = Arc<dyn Fn() -> Pin<Box<dyn Future<Output = Result<(), String>> + Send>> + Send + Sync>;
@@ -45,6 +47,8 @@ pub struct Parts {
     pub authority: Authority,
     /// The user events of this node.
     pub events: Events,
+    /// What changed lately.
+    pub changes: ChangeLog,
     /// Access control.
     pub acl: Arc<Acl>,
     /// The names and addresses of this node.
@@ -75,6 +79,7 @@ pub struct Api {
     pub(super) sessions: Sessions,
     pub(super) authority: Authority,
     pub(super) events: Events,
+    pub(super) changes: ChangeLog,
     pub(super) acl: Arc<Acl>,
     pub(super) identity: Arc<Identity>,
     pub(super) telemetry: Arc<Telemetry>,
@@ -88,6 +93,7 @@ pub struct Api {
     pub(super) answers: ResponseCache,
     pub(super) last_answers: LastAnswers,
     pub(super) feeds: ChangeFeeds,
+    pub(super) traffic: parking_lot::Mutex<TrafficTable>,
     pub(super) zipped: GzipCache,
     pub(super) leave: CancellationToken,
 }
@@ -97,7 +103,7 @@ impl Api {
     #[must_use]
     pub fn new(parts: Parts) -> Arc<Api> {
         let Parts { cluster, local, checks, sessions, authority, events, acl, identity, telemetry, .. } = parts;
-        let Parts { sidecar_ports, limits, monitor, reload, stop, leave, .. } = parts;
+        let Parts { changes, sidecar_ports, limits, monitor, reload, stop, leave, .. } = parts;
         Arc::new_cyclic(|me| Api {
             me: me.clone(),
             cluster,
@@ -106,6 +112,7 @@ impl Api {
             sessions,
             authority,
             events,
+            changes,
             acl,
             identity,
             telemetry,
@@ -118,6 +125,7 @@ impl Api {
             answers: ResponseCache::default(),
             last_answers: LastAnswers::default(),
             feeds: ChangeFeeds::default(),
+            traffic: parking_lot::Mutex::default(),
             zipped: GzipCache::default(),
             leave,
         })

@@ -124,7 +124,7 @@ pub(super) fn answer<Q: BlockingQuery>(
     };
     stamp(&mut response, index, view, options);
     if options.cached && question.is_cacheable() {
-        stamp_cache(&mut response);
+        stamp_cache(&mut response, call);
     }
     if left_out.unwrap_or_else(|| access.left_out()) {
         reply::mark_filtered(&mut response);

@@ -20,7 +20,7 @@ use super::relay::{AnsweredBy, answered_by, relay};
 use super::reply::{self, Failure, Response};
 use super::request::{Call, FromAgent};
 use super::request_body::RequestBody;
-use super::{Api, browser_guard, change_stream, route_table, server_read, tenancy};
+use super::{Api, absent, browser_guard, change_stream, route_table, server_read, tenancy};
 use crate::acl::Secret;
 
 const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
@@ -223,10 +223,12 @@ fn unknown(api: &Api, path: &str, method: &Method) -> Response {
             reply::text(StatusCode::OK, text)
         };
     }
-    let text = if path.contains("/v1/") {
-        "Invalid URL path: not a recognized HTTP API endpoint\n"
+    let text = if let Some(why) = absent::reason(path) {
+        format!("Invalid URL path: not a recognized HTTP API endpoint: {why}\n")
+    } else if path.contains("/v1/") {
+        "Invalid URL path: not a recognized HTTP API endpoint\n".to_owned()
     } else {
-        "Invalid URL path: if attempting to use the HTTP API, ensure the path starts with '/v1/'\n"
+        "Invalid URL path: if attempting to use the HTTP API, ensure the path starts with '/v1/'\n".to_owned()
     };
     with_common_headers(api, reply::text(StatusCode::NOT_FOUND, text))
 }

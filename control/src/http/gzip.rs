@@ -57,15 +57,18 @@ impl GzipCache {
         if body.len() < BODY_MIN || binary || headers.contains_key(CONTENT_ENCODING) {
             return response;
         }
+        // The scripts of the console do not change, so their result is used often.
+        let is_script = headers.get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"text/javascript"));
+        let level = if is_script { Compression::default() } else { Compression::fast() };
         let body = body.clone();
         let zipped = match self.find(&body) {
             Some(zipped) => zipped,
             None => {
                 let zipped = if body.len() < BODY_LARGE {
-                    compress(&body)
+                    compress(&body, level)
                 } else {
                     let body = body.clone();
-                    match tokio::task::spawn_blocking(move || compress(&body)).await {
+                    match tokio::task::spawn_blocking(move || compress(&body, level)).await {
                         Ok(zipped) => zipped,
                         Err(error) => Err(std::io::Error::other(error)),
                     }
@@ -114,8 +117,8 @@ impl GzipCache {
     }
 }
 
-fn compress(body: &Bytes) -> std::io::Result<Bytes> {
-    let mut encoder = GzEncoder::new(Vec::with_capacity(body.len() / 4), Compression::fast());
+fn compress(body: &Bytes, level: Compression) -> std::io::Result<Bytes> {
+    let mut encoder = GzEncoder::new(Vec::with_capacity(body.len() / 4), level);
     encoder.write_all(body)?;
     encoder.finish().map(Bytes::from)
 }

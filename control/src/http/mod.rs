@@ -5,6 +5,7 @@
 //! wait loop of all reads, and `change_stream` their form that does not end; `reply` chooses every status code. Handlers
 //! change state only by proposing a command. With access control, a client agent has the leader answer writes (`relay`), and servers check what it writes itself (`for_agents`).
 
+mod absent;
 mod api;
 mod authorize_write;
 mod blocking_query;
@@ -40,6 +41,7 @@ mod timestamp;
 
 pub use api::{Api, Parts, Reload};
 pub use browser_guard::HostNames;
+pub(crate) use handlers::health::entry as service_entry;
 pub use limits::{HttpLimits, Rate, RateMode};
 pub use route_table::names as routes;
 pub use serve::{HttpListener, serve};

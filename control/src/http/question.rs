@@ -51,6 +51,10 @@ pub(super) trait BlockingQuery {
     fn rows(&self, _registry: &Registry, _access: &Access, _see: &mut SeeRow<'_>) -> bool {
         false
     }
+    /// As [`Self::rows`], but only those that may have changed or left after an index; false if these are not known.
+    fn rows_since(&self, _index: Index, _registry: &Registry, _access: &Access, _see: &mut SeeRow<'_>) -> bool {
+        false
+    }
     /// The encoded answer, without rows that the caller may not see.
     fn answer(&self, registry: &Registry, access: &Access) -> Answer;
 }

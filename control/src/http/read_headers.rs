@@ -3,9 +3,12 @@
 use callboard_proto::Index;
 use callboard_proto::api::meta;
 use callboard_proto::api::query::ReadOptions;
+use http::header::AGE;
 use http::{HeaderName, HeaderValue};
 
 use super::reply::Response;
+use super::request::Call;
+use crate::acl::Secret;
 use crate::cluster::View;
 
 const INDEX: HeaderName = HeaderName::from_static(meta::INDEX);
@@ -25,7 +28,17 @@ pub(super) fn stamp(response: &mut Response, index: Index, view: &View, options:
     headers.insert(BACKEND, HeaderValue::from_static("blocking-query"));
 }
 
-/// Sets the cache header to a miss: every read is answered from the present state, which satisfies any `Cache-Control`.
-pub(super) fn stamp_cache(response: &mut Response) {
-    response.headers_mut().insert(CACHE, HeaderValue::from_static("MISS"));
+/// Sets the cache headers: a miss for the first read with a query, then hits. Every read is answered from the present
+/// state, which satisfies any `Cache-Control`; so the age of a hit is 0.
+pub(super) fn stamp_cache(response: &mut Response, call: &Call<'_>) {
+    let headers = response.headers_mut();
+    let waits = |param: &&str| param.starts_with("index=") || param.starts_with("wait=");
+    let params: Vec<&str> = call.query.split('&').filter(|param| !waits(param)).collect();
+    let token = call.token.as_ref().map(Secret::hash);
+    if call.api.answers.was_asked(&(call.route, call.rest, params, token)) {
+        headers.insert(CACHE, HeaderValue::from_static("HIT"));
+        headers.insert(AGE, HeaderValue::from_static("0"));
+    } else {
+        headers.insert(CACHE, HeaderValue::from_static("MISS"));
+    }
 }

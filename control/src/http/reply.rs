@@ -179,6 +179,8 @@ pub(super) fn text(status: StatusCode, text: impl Into<Bytes>) -> Response {
 /// A JSON response from encoded bytes.
 pub(super) fn json_bytes(body: Bytes) -> Response {
     let mut response = Response::new(ResponseBody::Whole(body));
+    // Room for the headers of a read, which would otherwise make the map grow twice.
+    response.headers_mut().reserve(12);
     response.headers_mut().insert(CONTENT_TYPE, JSON);
     response
 }

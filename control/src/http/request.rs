@@ -11,7 +11,7 @@ use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::agent::{NODE_ADDRESS_PARAM, NODE_PARAM};
 use callboard_proto::api::query::{NEAR_AGENT, Params, QueryError, ReadOptions, check_cache_control};
 use callboard_proto::api::valid::{self, InvalidRequest};
-use callboard_proto::{Node, NodeName};
+use callboard_proto::{Index, Node, NodeName};
 use http::HeaderValue;
 use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 
@@ -84,7 +84,16 @@ impl Call<'_> {
 
     /// The caller's permissions in the state that the answer comes from.
     pub(super) fn access_in(&self, registry: &Registry) -> Result<Access, Failure> {
-        Ok(self.api.access(registry, self.token.as_ref())?)
+        self.api.access(registry, self.token.as_ref()).map_err(|unknown| {
+            // A management token in the configuration sets access control up, and only servers know it.
+            let is_open = self.api.identity.server && self.api.acl.settings().initial_management.is_none();
+            match registry.acl_bootstrapped() {
+                Index::ZERO if is_open => Failure::Forbidden(format!(
+                    "ACL system must be bootstrapped before making any requests that require authorization: {unknown}"
+                )),
+                _ => unknown.into(),
+            }
+        })
     }
 
     /// The node whose client sent the request: this one, or the client agent that passed it on.

@@ -3,8 +3,8 @@
 //! An answer depends only on the query, the caller's permissions and the [`AnswerAge`] of the state. So thousands of readers
 //! that wake together need one encoding. The cache is bounded by entries and bytes.
 
-use std::collections::HashMap;
-use std::hash::{BuildHasher as _, BuildHasherDefault};
+use std::collections::{HashMap, HashSet};
+use std::hash::{BuildHasher as _, BuildHasherDefault, Hash};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -15,6 +15,8 @@ use twox_hash::XxHash3_64;
 const SHARDS: usize = 16;
 /// The most queries in one shard.
 const QUESTIONS_MAX: usize = 256;
+/// The most queries that are remembered as asked before.
+const ASKED_MAX: usize = 4096;
 /// The most bytes in one shard.
 const BYTES_MAX: usize = 4 << 20;
 
@@ -23,6 +25,8 @@ const BYTES_MAX: usize = 4 << 20;
 pub(super) struct ResponseCache {
     shards: [Mutex<Shard>; SHARDS],
     hasher: BuildHasherDefault<XxHash3_64>,
+    /// The hashes of the queries of cached reads.
+    asked: Mutex<HashSet<u64>>,
 }
 
 #[derive(Default)]
@@ -53,6 +57,15 @@ pub(super) struct AnswerAge {
 }
 
 impl ResponseCache {
+    /// Returns whether a cached read asked this before, and remembers it.
+    pub(super) fn was_asked(&self, question: &impl Hash) -> bool {
+        let mut asked = self.asked.lock();
+        if asked.len() >= ASKED_MAX {
+            asked.clear();
+        }
+        !asked.insert(self.hasher.hash_one(question))
+    }
+
     /// The answer to a query at an age; encodes it if it is not in the cache.
     pub(super) fn get(&self, question: &str, age: AnswerAge, encode: impl FnOnce() -> SharedAnswer) -> SharedAnswer {
         let shard = &self.shards[self.hasher.hash_one(question) as usize % SHARDS];

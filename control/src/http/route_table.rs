@@ -11,8 +11,8 @@ use bytes::Bytes;
 use serde_json::{Map, Value};
 
 use super::handlers::{
-    acl, agent, catalog, config_entry, connect, coordinate, event, gateway, health, kv, operator, query, session,
-    snapshot, status, txn, ui,
+    acl, agent, catalog, changes, config_entry, connect, coordinate, event, gateway, health, kv, operator, query,
+    resolve, session, snapshot, status, traffic, txn, ui,
 };
 use super::route::{self, Operation, Route, ready};
 use super::route_schema::schema_of;
@@ -31,12 +31,15 @@ const FAMILIES: &[&[Route]] = &[
     agent::health::ROUTES,
     agent::maintenance::ROUTES,
     agent::checks::ROUTES,
+    agent::presence::ROUTES,
     agent::process::ROUTES,
     agent::self_info::ROUTES,
     agent::members::ROUTES,
     agent::connect::ROUTES,
     catalog::read::ROUTES,
     catalog::write::ROUTES,
+    changes::rows::ROUTES,
+    changes::topics::ROUTES,
     config_entry::ROUTES,
     connect::ca::ROUTES,
     connect::discovery_chain::ROUTES,
@@ -51,9 +54,11 @@ const FAMILIES: &[&[Route]] = &[
     operator::raft::ROUTES,
     operator::usage::ROUTES,
     query::ROUTES,
+    resolve::ROUTES,
     session::ROUTES,
     snapshot::ROUTES,
     status::ROUTES,
+    traffic::ROUTES,
     txn::ROUTES,
     ui::ROUTES,
     OPENAPI,

@@ -76,15 +76,14 @@ pub(super) fn service_topics(name: &ServiceName, connect: bool) -> Vec<Topic> {
     let mut topics = vec![Topic::Service(name.folded())];
     if connect {
         // Proxies of a service are instances of other services.
-        topics.push(Topic::Services);
+        topics.extend([Topic::Services, Topic::Checks]);
     }
     topics
 }
 
 /// The index of these rows.
 pub(super) fn service_index(registry: &Registry, name: &ServiceName, connect: bool) -> Index {
-    let index = registry.service_index(name);
-    if connect { index.max(registry.services_index()) } else { index }
+    if connect { registry.mesh_index(name) } else { registry.service_index(name) }
 }
 
 /// These rows.

@@ -26,7 +26,7 @@ use super::api::Api;
 use super::dispatch::{Peer, handle};
 use super::header_timer::{HeaderTimer, Requests};
 use super::reply::Response;
-use crate::client_connections::{ClientConnections, ConnectionPermit};
+use crate::client_connections::{ClientConnections, ConnectionPermit, CountedApart};
 use crate::tls::Tls;
 
 #[cfg(test)]
@@ -183,7 +183,7 @@ async fn over_tcp(api: Arc<Api>, stream: TcpStream, place: ConnectionPermit, sto
         }
         // Boxed, so that a blocked HTTP/1 connection does not carry the larger state of an HTTP/2 one.
         Ok(true) => Box::pin(multiplexed(&api, stream, Security::None, Some(place.address), stop)).await,
-        Ok(false) => plain(&api, stream, Security::None, Some(place.address), stop).await,
+        Ok(false) => plain(&api, stream, Security::None, Some(place.address), &place, stop).await,
     };
     if let Err(error) = result {
         debug!(error = &error as &dyn std::error::Error, "HTTP connection closed with an error");
@@ -215,7 +215,7 @@ async fn over_tls(
         }
         Ok(Ok(stream)) => match stream.get_ref().1.alpn_protocol() {
             Some(b"h2") => Box::pin(multiplexed(&api, stream, Security::Tls, Some(place.address), stop)).await,
-            _ => Box::pin(plain(&api, stream, Security::Tls, Some(place.address), stop)).await,
+            _ => Box::pin(plain(&api, stream, Security::Tls, Some(place.address), &place, stop)).await,
         },
     };
     if let Err(error) = result {
@@ -226,7 +226,7 @@ async fn over_tls(
 
 async fn over_unix(api: Arc<Api>, stream: UnixStream, place: ConnectionPermit, stop: CancellationToken) {
     let _open = api.telemetry.connection();
-    if let Err(error) = plain(&api, stream, Security::None, None, stop).await {
+    if let Err(error) = plain(&api, stream, Security::None, None, &place, stop).await {
         debug!(error = &error as &dyn std::error::Error, "HTTP connection closed with an error");
     }
     drop(place);
@@ -266,6 +266,7 @@ async fn plain<S>(
     stream: S,
     security: Security,
     peer: Option<IpAddr>,
+    place: &ConnectionPermit,
     stop: CancellationToken,
 ) -> hyper::Result<()>
 where
@@ -274,6 +275,9 @@ where
     let answer = |request| async move {
         let mut response = handle(api, request, Peer { address: peer, tls: security == Security::Tls }).await;
         security.mark(&mut response);
+        if response.extensions().get::<CountedApart>().is_some() {
+            place.count_apart(api.limits.load().connections_per_client);
+        }
         response
     };
     one_by_one(stream, api.limits.load().header_bytes_max, answer, stop).await

@@ -10,6 +10,10 @@ use super::reply::Failure;
 const SELECTORS: [(&str, &str, &str); 2] =
     [("x-consul-namespace", "ns", "Namespaces"), ("x-consul-partition", "partition", "Partitions")];
 
+/// Further selectors in query strings, and what they select.
+const PARAMETERS: [(&str, &str); 3] =
+    [("sg", "Sameness groups"), ("sameness-group", "Sameness groups"), ("authmethod-ns", "Namespaces")];
+
 fn check(place: &str, name: &str, kind: &str, given: Option<&str>) -> Result<(), Failure> {
     match given {
         None | Some("" | "default") => Ok(()),
@@ -30,7 +34,8 @@ pub(super) fn check_headers(headers: &HeaderMap) -> Result<(), Failure> {
 
 /// Checks the query string of a request.
 pub(super) fn check_params(params: &Params<'_>) -> Result<(), Failure> {
-    SELECTORS.iter().try_for_each(|(_, name, kind)| check("query parameter", name, kind, params.get(name)))
+    let all = SELECTORS.iter().map(|(_, name, kind)| (*name, *kind)).chain(PARAMETERS);
+    all.into_iter().try_for_each(|(name, kind)| check("query parameter", name, kind, params.get(name)))
 }
 
 #[cfg(test)]
@@ -45,6 +50,8 @@ mod tests {
             ("recurse&ns=team-b", false),
             ("partition=west", false),
             ("ns=*", false),
+            ("sg=group", false),
+            ("authmethod-ns=team-b", false),
         ] {
             assert_eq!(check_params(&Params::parse(query).unwrap()).is_ok(), accepted, "{query}");
         }

@@ -6,6 +6,16 @@ use serde::{Deserialize, Serialize};
 use super::entry::{Key, Writer};
 use crate::registry::Command;
 
+/// Identifies an attempt, also among those of earlier runs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) struct AttemptId(u64);
+
+impl AttemptId {
+    pub(super) fn random() -> AttemptId {
+        AttemptId(fastrand::u64(..))
+    }
+}
+
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct Attempt {
     pub(super) keys: Vec<Key>,

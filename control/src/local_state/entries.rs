@@ -290,6 +290,10 @@ impl Entries {
         changed
     }
 
+    pub(super) fn len(&self) -> usize {
+        self.by_key.len()
+    }
+
     /// Takes over what the registry has of interrupted writes. Returns the keys of changed entries.
     pub(super) fn take_over(&mut self, interrupted: &[Attempt], registry: &Registry) -> Vec<Key> {
         let mut changed = Vec::new();

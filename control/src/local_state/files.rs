@@ -1,109 +1,80 @@
-//! The files of the local state: one for each entry, so that a registration writes little and damage costs little.
+//! The folder of the local state: its journal, and the marks that tell how the last run ended.
 
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File};
-use std::io::{self, Write as _};
+use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use parking_lot::Mutex;
-use serde::{Deserialize, Serialize};
-use tracing::{error, warn};
-use twox_hash::XxHash3_64;
+use serde::Deserialize;
+use tracing::error;
 
-use super::attempt::Attempt;
+use super::attempt::{Attempt, AttemptId};
 use super::entry::{Entry, Key};
+use super::journal::Journal;
+use super::record::Contents;
 use crate::private_files;
 
-/// The version of the format. A file of another version is treated as damaged.
-const VERSION: u32 = 1;
-const EXTENSION: &str = "json";
-/// The extension of attempts.
-const ATTEMPT: &str = "attempt";
-/// Exists once the folder is complete.
-const COMPLETE: &str = "complete";
+/// The name contains the version of the format. Version 1 has a file for each entry and each attempt.
+const JOURNAL: &str = "journal-2";
+/// Exists once the journal is complete.
+const COMPLETE: &str = "complete-2";
+/// The same in version 1. Without it, a program of that version takes its entries from the registry.
+const COMPLETE_1: &str = "complete";
 /// Contains the time at which the agent stopped, in seconds since 1970.
 const STOPPED: &str = "stopped";
 
-#[derive(Serialize, Deserialize)]
-struct Record<K, E> {
-    version: u32,
-    key: K,
-    entry: E,
-}
-
 /// The folder.
-#[derive(Debug)]
 pub(super) struct Files {
     folder: PathBuf,
-    /// Held while a file is written, so that the newest entry is written last; each for a share of the files.
-    turns: [Mutex<()>; 16],
+    pub(super) journal: Journal,
 }
 
 /// What the folder contains.
 pub(super) struct Stored {
     pub(super) entries: BTreeMap<Key, Entry>,
-    /// Whether entries may be missing: the folder is new, or a file is damaged.
+    /// Whether entries may be missing: the folder is new or damaged.
     pub(super) incomplete: bool,
     /// Whether the folder had entries before.
     pub(super) used: bool,
-    /// Whether the agent was killed: the registry may have a write that is not stored here.
+    /// Whether the registry may have a write that is not stored here, as after a kill.
     pub(super) killed: bool,
-    /// Writes that were under way, with their files.
-    pub(super) interrupted: Vec<(PathBuf, Attempt)>,
+    /// Writes that were under way.
+    pub(super) interrupted: BTreeMap<AttemptId, Attempt>,
 }
 
 impl Files {
-    /// Opens the folder or creates it.
-    pub(super) fn open(folder: PathBuf) -> io::Result<Files> {
+    /// Opens the folder or creates it. What is damaged is set aside.
+    pub(super) fn open(folder: PathBuf) -> io::Result<(Files, Stored)> {
         DirBuilder::new().recursive(true).mode(0o700).create(&folder)?;
-        Ok(Files { folder, turns: Default::default() })
-    }
-
-    /// Reads all entries. A damaged file is set aside.
-    pub(super) fn read(&self) -> io::Result<Stored> {
-        let (stopped, incomplete) = (self.take_stopped(), !self.folder.join(COMPLETE).exists());
-        let killed = stopped.is_none();
-        let mut stored = Stored { entries: BTreeMap::new(), incomplete, used: false, killed, interrupted: Vec::new() };
-        for file in fs::read_dir(&self.folder)? {
-            let path = file?.path();
-            if path.extension().is_some_and(|extension| extension == ATTEMPT) {
-                // A file that was not written whole belongs to a write that had not begun.
-                match serde_json::from_slice(&fs::read(&path)?) {
-                    Ok(attempt) => stored.interrupted.push((path, attempt)),
-                    Err(_) => end(&path),
-                }
-                continue;
-            }
-            if path.extension().is_none_or(|extension| extension != EXTENSION) {
-                continue;
-            }
-            stored.used = true;
-            match read(&path) {
-                Ok((key, mut entry)) => {
-                    entry.restart(stopped);
-                    stored.entries.insert(key, entry);
-                }
-                Err(error) => {
-                    let aside = path.with_extension("damaged");
-                    error!(
-                        path = %path.display(), aside = %aside.display(), error = &error as &dyn std::error::Error,
-                        "could not read a registration of this agent; using what the registry has for it"
-                    );
-                    if let Err(error) = fs::rename(&path, &aside) {
-                        warn!(error = &error as &dyn std::error::Error, "could not set the damaged file aside");
-                    }
-                    stored.incomplete = true;
-                }
-            }
+        let path = folder.join(JOURNAL);
+        convert_version_1(&folder)?;
+        let mut lines = fs::read(&path)?;
+        let mut contents = Contents::parse(&lines);
+        let is_damaged = contents.damaged > 0;
+        if is_damaged {
+            set_aside(&path, &lines)?;
+            remove(&folder, COMPLETE)?;
+            lines = contents.lines();
+            private_files::replace(&path, &lines)?;
         }
-        Ok(stored)
+        let length = lines.iter().rposition(|byte| *byte == b'\n').map_or(0, |last| last + 1);
+        let stopped = take_stopped(&folder);
+        contents.entries.values_mut().for_each(|entry| entry.restart(stopped));
+        let stored = Stored {
+            incomplete: !folder.join(COMPLETE).exists(),
+            used: is_damaged || !contents.entries.is_empty(),
+            killed: is_damaged || stopped.is_none(),
+            entries: contents.entries,
+            interrupted: contents.attempts,
+        };
+        Ok((Files { folder, journal: Journal::open(path, length as u64)? }, stored))
     }
 
     /// Records that entries may be missing.
     pub(super) fn set_incomplete(&self) -> io::Result<()> {
-        self.remove(&self.folder.join(COMPLETE))
+        remove(&self.folder, COMPLETE)
     }
 
     /// Records that every entry is stored.
@@ -111,71 +82,152 @@ impl Files {
         private_files::replace(&self.folder.join(COMPLETE), b"")
     }
 
-    /// Stores the present state of an entry; none removes it. It is on disk when this returns.
-    pub(super) fn write(&self, key: &Key, entry: impl FnOnce() -> Option<Entry>) -> io::Result<()> {
-        let hash = hash(key);
-        let _turn = self.turns[hash as usize % self.turns.len()].lock();
-        let kind = if matches!(key, Key::Service(_)) { "service" } else { "check" };
-        let path = self.folder.join(format!("{kind}-{hash:016x}.{EXTENSION}"));
-        if let Some(entry) = entry() {
-            return private_files::replace(&path, &serde_json::to_vec(&Record { version: VERSION, key, entry })?);
-        }
-        self.remove(&path)
-    }
-
-    /// Records a write that begins. The file survives a kill, but is not synced: after a power failure, an interrupted
-    /// registration may be removed again.
-    pub(super) fn begin(&self, attempt: &Attempt) -> io::Result<PathBuf> {
-        let path = self.folder.join(format!("{:016x}.{ATTEMPT}", fastrand::u64(..)));
-        private_files::create(&path)?.write_all(&serde_json::to_vec(attempt)?)?;
-        Ok(path)
-    }
-
-    /// Removes a file, if it exists.
-    fn remove(&self, path: &Path) -> io::Result<()> {
-        match fs::remove_file(path) {
-            Ok(()) => File::open(&self.folder)?.sync_all(),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            Err(error) => Err(error),
-        }
-    }
-
     /// Records that the agent stops now.
     pub(super) fn set_stopped(&self) -> io::Result<()> {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         private_files::replace(&self.folder.join(STOPPED), now.as_secs().to_string().as_bytes())
     }
+}
 
-    /// The time since the agent stopped, unless it was killed.
-    fn take_stopped(&self) -> Option<Duration> {
-        let path = self.folder.join(STOPPED);
-        let seconds = fs::read_to_string(&path).ok()?.parse().ok()?;
-        fs::remove_file(&path).ok()?;
-        SystemTime::now().duration_since(UNIX_EPOCH + Duration::from_secs(seconds)).ok()
+/// Makes the journal from the files of version 1, of which a new folder has none. They count until their mark is gone, so
+/// the next start repeats a conversion that was interrupted.
+fn convert_version_1(folder: &Path) -> io::Result<()> {
+    #[derive(Deserialize)]
+    struct EntryFile {
+        key: Key,
+        entry: Entry,
+    }
+    let has = |path: &Path, extension: &str| path.extension().is_some_and(|found| found == extension);
+    let mut paths = fs::read_dir(folder)?.map(|file| Ok(file?.path())).collect::<io::Result<Vec<_>>>()?;
+    paths.retain(|path| has(path, "json") || has(path, "attempt"));
+    let mut is_complete = folder.join(COMPLETE_1).exists();
+    if is_complete || !folder.join(JOURNAL).exists() {
+        let mut contents = Contents::default();
+        for path in &paths {
+            let bytes = fs::read(path)?;
+            if has(path, "attempt") {
+                // A file that was not written whole belongs to a write that had not begun.
+                contents.attempts.extend(serde_json::from_slice(&bytes).ok().map(|read| (AttemptId::random(), read)));
+            } else if let Ok(EntryFile { key, entry }) = serde_json::from_slice(&bytes) {
+                contents.entries.insert(key, entry);
+            } else {
+                set_aside(path, &bytes)?;
+                is_complete = false;
+            }
+        }
+        remove(folder, COMPLETE)?;
+        private_files::replace(&folder.join(JOURNAL), &contents.lines())?;
+        match is_complete {
+            true => private_files::rename(&folder.join(COMPLETE_1), &folder.join(COMPLETE))?,
+            false => remove(folder, COMPLETE_1)?,
+        }
+    }
+    paths.iter().try_for_each(fs::remove_file)
+}
+
+/// Keeps a copy of a damaged file.
+fn set_aside(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let aside = path.with_extension("damaged");
+    error!(
+        path = %path.display(), aside = %aside.display(),
+        "could not read a registration of this agent; using what the registry has for it"
+    );
+    private_files::replace(&aside, bytes)
+}
+
+/// Removes a file, if it exists.
+fn remove(folder: &Path, name: &str) -> io::Result<()> {
+    match fs::remove_file(folder.join(name)) {
+        Ok(()) => File::open(folder)?.sync_all(),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        Err(error) => Err(error),
     }
 }
 
-/// Removes the file of an attempt.
-pub(super) fn end(path: &Path) {
-    if let Err(error) = fs::remove_file(path) {
-        warn!(path = %path.display(), error = &error as &dyn std::error::Error, "could not remove the file of a write");
-    }
+/// The time since the agent stopped, unless it was killed.
+fn take_stopped(folder: &Path) -> Option<Duration> {
+    let path = folder.join(STOPPED);
+    let seconds = fs::read_to_string(&path).ok()?.parse().ok()?;
+    fs::remove_file(&path).ok()?;
+    SystemTime::now().duration_since(UNIX_EPOCH + Duration::from_secs(seconds)).ok()
 }
 
-fn read(path: &Path) -> io::Result<(Key, Entry)> {
-    let record: Record<Key, Entry> = serde_json::from_slice(&fs::read(path)?)?;
-    if record.version != VERSION {
-        let text = format!("format version {} is unknown; this release knows {VERSION}", record.version);
-        return Err(io::Error::new(io::ErrorKind::Unsupported, text));
-    }
-    Ok((record.key, record.entry))
-}
+#[cfg(test)]
+mod tests {
+    use callboard_proto::InstanceId;
 
-/// Ids may contain any character, so files are named by their hash.
-fn hash(key: &Key) -> u64 {
-    let id = match key {
-        Key::Service(id) => id.as_str(),
-        Key::Check(id) => id.as_str(),
-    };
-    XxHash3_64::oneshot(id.as_bytes())
+    use super::super::entry::Writer;
+    use super::super::journal::Survives;
+    use super::super::record::Record;
+    use super::*;
+
+    fn key(id: u32) -> Key {
+        Key::Service(InstanceId::parse(&format!("i{id}")).unwrap())
+    }
+
+    fn put(id: u32) -> Record {
+        Record::Entry(key(id), Some(Entry::Deregistered(Writer::Client)))
+    }
+
+    /// One run of an agent.
+    async fn write(folder: &Path, groups: &[&[Record]]) {
+        let (files, _) = Files::open(folder.to_owned()).unwrap();
+        files.set_complete().unwrap();
+        for records in groups {
+            files.journal.append(records, Survives::PowerFailure).await.unwrap();
+        }
+    }
+
+    /// The keys, the number of interrupted writes, and whether entries may be missing.
+    fn read(folder: &Path) -> (Vec<Key>, usize, bool) {
+        let (_, stored) = Files::open(folder.to_owned()).unwrap();
+        (stored.entries.into_keys().collect(), stored.interrupted.len(), stored.incomplete)
+    }
+
+    #[tokio::test]
+    async fn compaction_keeps_entries_and_attempts_that_have_not_ended() {
+        let dir = tempfile::tempdir().unwrap();
+        assert_eq!(read(dir.path()), (vec![], 0, true));
+        let (id, attempt) = (AttemptId::random(), Attempt { keys: vec![key(1)], removes: false, writer: Writer::Node });
+        let many: Vec<Record> = (0..20_000).map(|_| put(2)).collect();
+        write(dir.path(), &[&[Record::Begin(id, attempt), put(1)], &many, &[put(3)]]).await;
+        assert!(fs::metadata(dir.path().join(JOURNAL)).unwrap().len() < 1000);
+        assert_eq!(read(dir.path()), (vec![key(1), key(2), key(3)], 1, false));
+        write(dir.path(), &[&[Record::End(id), Record::Entry(key(2), None)]]).await;
+        assert_eq!(read(dir.path()), (vec![key(1), key(3)], 0, false));
+    }
+
+    #[tokio::test]
+    async fn a_cut_line_is_replaced_and_a_damaged_one_costs_one_entry() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join(JOURNAL);
+        write(dir.path(), &[&[put(1), put(2)]]).await;
+        let lines = fs::read(&path).unwrap();
+        fs::write(&path, &lines[..lines.len() - 5]).unwrap();
+        write(dir.path(), &[&[put(3)]]).await;
+        assert_eq!(read(dir.path()), (vec![key(1), key(3)], 0, false));
+        fs::write(&path, fs::read_to_string(&path).unwrap().replace("i1", "i9")).unwrap();
+        for _ in 0..2 {
+            assert_eq!(read(dir.path()), (vec![key(3)], 0, true), "until the registry has replaced the entry");
+        }
+        assert!(path.with_extension("damaged").exists());
+    }
+
+    #[tokio::test]
+    async fn files_of_version_1_replace_the_journal() {
+        let dir = tempfile::tempdir().unwrap();
+        write(dir.path(), &[&[put(7)]]).await;
+        for (name, text) in [
+            ("service-1.json", r#"{"version":1,"key":{"Service":"i1"},"entry":{"Deregistered":"Client"}}"#),
+            ("1.attempt", r#"{"keys":[{"Service":"i2"}],"removes":false,"writer":"Node"}"#),
+            ("2.attempt", "{"),
+            ("complete", ""),
+        ] {
+            fs::write(dir.path().join(name), text).unwrap();
+        }
+        for _ in 0..2 {
+            assert_eq!(read(dir.path()), (vec![key(1)], 1, false));
+            assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 2);
+        }
+    }
 }

@@ -18,10 +18,12 @@ use tokio::sync::{Notify, RwLock};
 use tracing::{debug, warn};
 
 use super::adopt::registered_on;
-use super::attempt::Attempt;
+use super::attempt::{Attempt, AttemptId};
 use super::entries::{Effect, Entries};
 use super::entry::{Entry, Key, Writer, same_check, same_service};
-use super::files::{self, Files};
+use super::files::Files;
+use super::journal::Survives;
+use super::record::Record;
 use crate::acl::{Acl, Secret};
 use crate::cluster::{Cluster, Error};
 use crate::identity::Identity;
@@ -87,8 +89,8 @@ pub(super) struct Shared {
     pub(super) ahead: AtomicBool,
     /// Whether the registry may have newer writes: the agent was killed before this start, or an earlier release ran.
     pub(super) killed: bool,
-    /// Writes that were under way when the agent was killed, until the registry is known. Each has its file.
-    interrupted: Mutex<Vec<(PathBuf, Attempt)>>,
+    /// Writes that were under way when the agent was killed, until the registry is known.
+    interrupted: Mutex<BTreeMap<AttemptId, Attempt>>,
     /// Whether the local state lacks entries that the registry may have.
     pub(super) incomplete: AtomicBool,
     /// Wakes `sync`.
@@ -101,7 +103,7 @@ impl LocalState {
     ///
     /// # Errors
     /// If the folder cannot be created or read.
-    pub fn open(
+    pub async fn open(
         cluster: Cluster,
         acl: Arc<Acl>,
         identity: Arc<Identity>,
@@ -109,11 +111,10 @@ impl LocalState {
     ) -> std::io::Result<LocalState> {
         let node = identity.node_name.clone();
         let outdated = folder.as_ref().is_some_and(|folder| folder.outdated);
-        let files = folder.map(|folder| Files::open(folder.path)).transpose()?;
+        let (files, stored) = folder.map(|folder| Files::open(folder.path)).transpose()?.unzip();
         let (mut entries, mut killed, mut incomplete) = (Entries::new(node.clone(), BTreeMap::new()), false, false);
-        let mut interrupted = Vec::new();
-        if let Some(files) = &files {
-            let stored = files.read()?;
+        let mut interrupted = BTreeMap::new();
+        if let (Some(files), Some(stored)) = (&files, stored) {
             killed = stored.killed || outdated;
             interrupted = stored.interrupted;
             entries = Entries::new(node.clone(), stored.entries);
@@ -123,9 +124,8 @@ impl LocalState {
                 let registry = cluster.registry();
                 // In a new data folder, nothing was registered, whatever the registry has under the name of this node.
                 incomplete = stored.used || registry.node(&node).is_some();
-                for key in entries.adopt(registered_on(&registry, &node)) {
-                    files.write(&key, || entries.get(&key).cloned())?;
-                }
+                let adopted = entries.adopt(registered_on(&registry, &node));
+                files.journal.append(&records(&entries, &adopted), Survives::PowerFailure).await?;
                 if !incomplete {
                     files.set_complete()?;
                 }
@@ -162,11 +162,11 @@ impl LocalState {
 
     /// Takes over what the leader's registry has of writes that a kill interrupted.
     pub(super) async fn take_over_interrupted(&self, registry: &Registry) -> Result<(), WriteError> {
-        let (paths, attempts): (Vec<_>, Vec<_>) =
+        let (ids, attempts): (Vec<_>, Vec<_>) =
             std::mem::take(&mut *self.shared.interrupted.lock()).into_iter().unzip();
         let changed = self.shared.entries.lock().take_over(&attempts, registry);
         self.store(changed).await?;
-        paths.iter().for_each(|path| files::end(path));
+        ids.into_iter().for_each(|id| self.end(id));
         Ok(())
     }
 
@@ -201,7 +201,9 @@ impl LocalState {
                     Err(error) => return answer.take().then_some(Err(error)),
                 };
                 let done = local.write_to_registry(&writer, &command, &answer).await;
-                attempt.iter().for_each(|path| files::end(path));
+                if let Some(id) = attempt {
+                    local.end(id);
+                }
                 done
             }
         };
@@ -216,13 +218,19 @@ impl LocalState {
     }
 
     /// Records that a write begins, for the case that the agent is killed before its end is stored.
-    async fn begin(&self, writer: &Writer, command: &Command) -> Result<Option<PathBuf>, WriteError> {
-        let Some(attempt) = Attempt::of(command, writer).filter(|_| self.shared.files.is_some()) else {
-            return Ok(None);
-        };
-        let shared = self.shared.clone();
-        let begun = move || shared.files.as_ref().map(|files| files.begin(&attempt)).transpose();
-        Ok(tokio::task::spawn_blocking(begun).await.map_err(std::io::Error::other)??)
+    /// After a power failure, an interrupted registration may be removed again.
+    async fn begin(&self, writer: &Writer, command: &Command) -> Result<Option<AttemptId>, WriteError> {
+        let (Some(files), Some(attempt)) = (&self.shared.files, Attempt::of(command, writer)) else { return Ok(None) };
+        let id = AttemptId::random();
+        files.journal.append(&[Record::Begin(id, attempt)], Survives::Kill).await?;
+        Ok(Some(id))
+    }
+
+    /// Records that a write has ended. If that is lost, the next start compares entries needlessly.
+    fn end(&self, id: AttemptId) {
+        if let Some(files) = &self.shared.files {
+            drop(files.journal.append(&[Record::End(id)], Survives::Kill));
+        }
     }
 
     /// Returns `None` if the client was answered meanwhile.
@@ -368,10 +376,10 @@ impl LocalState {
             changed
         };
         // What is written now is newer than what was interrupted before the start.
-        self.shared.interrupted.lock().retain(|(path, attempt)| {
+        self.shared.interrupted.lock().retain(|id, attempt| {
             let outdated = attempt.keys.iter().any(|key| changed.contains(key));
             if outdated {
-                files::end(path);
+                self.end(*id);
             }
             !outdated
         });
@@ -380,16 +388,13 @@ impl LocalState {
 
     /// Writes the present state of entries to disk.
     pub(super) async fn store(&self, keys: Vec<Key>) -> Result<(), WriteError> {
-        if self.shared.files.is_none() || keys.is_empty() {
-            return Ok(());
-        }
-        let shared = self.shared.clone();
-        let written = tokio::task::spawn_blocking(move || {
-            let Some(files) = &shared.files else { return Ok(()) };
-            keys.iter().try_for_each(|key| files.write(key, || shared.entries.lock().get(key).cloned()))
-        });
-        written.await.map_err(std::io::Error::other)??;
-        Ok(())
+        let Some(files) = self.shared.files.as_ref().filter(|_| !keys.is_empty()) else { return Ok(()) };
+        let stored = {
+            // Within the lock, so that the newest state of an entry is the last in the journal.
+            let entries = self.shared.entries.lock();
+            files.journal.append(&records(&entries, &keys), Survives::PowerFailure)
+        };
+        Ok(stored.await?)
     }
 
     /// Lets running writes end, and allows no others while the result exists. For a node that leaves: a late
@@ -407,6 +412,11 @@ impl LocalState {
             );
         }
     }
+}
+
+/// The present state of entries, for the journal.
+fn records(entries: &Entries, keys: &[Key]) -> Vec<Record> {
+    keys.iter().map(|key| Record::Entry(key.clone(), entries.get(key).cloned())).collect()
 }
 
 /// The state after a command.

@@ -3,9 +3,9 @@
 //!
 //! The registry is a copy of it that can be lost: by a leave, a restored snapshot, or a mistaken deregistration. `sync`
 //! writes again what is missing there, and removes what this agent does not know at the times of `full_sync`. `entries`
-//! takes its rows from the registry and computes the commands that bring the registry in line; `files` stores them;
-//! `adopt` fills them from a data folder of an earlier release, and `attempt` tells what to compare after a kill. `handle`
-//! connects these parts, and keeps writes for later while there is no leader.
+//! takes its rows from the registry and computes the commands that bring the registry in line; `files` stores them
+//! in a `journal` of `record`s; `adopt` fills them from a data folder of an earlier release, and `attempt` tells
+//! what to compare after a kill. `handle` connects these parts, and keeps writes for later while there is no leader.
 
 mod adopt;
 mod attempt;
@@ -14,6 +14,8 @@ mod entry;
 mod files;
 mod full_sync;
 mod handle;
+mod journal;
+mod record;
 mod sync;
 #[cfg(test)]
 mod tests;

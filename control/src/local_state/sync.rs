@@ -21,8 +21,9 @@ use crate::registry::{Command, Registry, Topic};
 const LEAVING: Duration = Duration::from_secs(60);
 /// The interval while there is no leader.
 const RETRY: Duration = Duration::from_millis(250);
-/// How long changes of the registry are collected.
+/// How long changes of the registry are collected, and how much longer for each entry, because a round compares all.
 const COLLECT: Duration = Duration::from_millis(100);
+const COLLECT_PER_ENTRY: Duration = Duration::from_micros(100);
 /// The first and the longest pause after the leader refused an entry.
 const REFUSED: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(600));
 /// How much later than the leader this node may notice that an instance stayed critical for too long.
@@ -42,10 +43,11 @@ pub async fn run(local: LocalState, stop: CancellationToken) {
     };
     loop {
         let pause = sync.round().await;
+        let collect = COLLECT + COLLECT_PER_ENTRY.mul_f64(local.shared.entries.lock().len() as f64);
         tokio::select! {
             () = stop.cancelled() => return,
             () = local.shared.wake.notified() => {}
-            () = subscription.changed() => tokio::time::sleep(COLLECT).await,
+            () = subscription.changed() => tokio::time::sleep(collect.min(pause)).await,
             changed = members.changed() => if changed.is_err() { return },
             () = tokio::time::sleep(pause) => {}
         }

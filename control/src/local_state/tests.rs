@@ -1,7 +1,6 @@
 //! Whatever is lost or fails, the registry ends with what was registered with the agent.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,7 +15,6 @@ use super::adopt::registered_on;
 use super::attempt::Attempt;
 use super::entries::{Effect, Entries};
 use super::entry::{Entry, Key, Writer};
-use super::files::{Files, end};
 use crate::identity::{alive_check, server_instance};
 use crate::registry::{ChangedTopics, Command, Missing, NodeUpdate, Outcome, Prune, Registration, Registry};
 
@@ -300,22 +298,6 @@ fn interrupted_writes_are_taken_over_as_far_as_the_registry_has_them() {
 }
 
 #[test]
-fn the_file_of_an_attempt_is_found_until_its_end() {
-    let dir = tempfile::tempdir().unwrap();
-    let files = Files::open(dir.path().join("state")).unwrap();
-    let attempt = Attempt::of(&register(Some(instance(1, 80)), Vec::new(), false), &Writer::Client).unwrap();
-    let begun = files.begin(&attempt).unwrap();
-    let partial = files.begin(&attempt).unwrap();
-    fs::write(&partial, "{").unwrap();
-    let stored = files.read().unwrap();
-    let found: Vec<_> = stored.interrupted.iter().map(|(path, attempt)| (path, &attempt.keys)).collect();
-    assert_eq!(found, [(&begun, &attempt.keys)]);
-    assert!(!partial.exists() && !stored.used, "an attempt is no entry");
-    end(&begun);
-    assert!(files.read().unwrap().interrupted.is_empty());
-}
-
-#[test]
 fn what_applications_registered_stays_and_is_not_taken_over() {
     let mut host = Host::new();
     apply(&mut host.registry, register_as_application(Some(instance(1, 80)), vec![check(1, 1, 10)]));
@@ -429,30 +411,6 @@ fn an_older_data_folder_yields_what_its_agent_registered() {
     );
     let keys: Vec<Key> = registered_on(&registry, &node().name).into_iter().map(|(key, _)| key).collect();
     assert_eq!(keys, [Key::Service(instance_id(1)), Key::Check(check(5, 0, 10).id)]);
-}
-
-#[test]
-fn a_damaged_file_costs_one_entry_only() {
-    let dir = tempfile::tempdir().unwrap();
-    let files = Files::open(dir.path().join("state")).unwrap();
-    assert!(files.read().unwrap().incomplete, "a new folder");
-    files.set_complete().unwrap();
-    let mut host = Host::new();
-    for id in [1, 2] {
-        host.write(&register(Some(instance(id, 80)), vec![check(id, id, 10)], false), true);
-        let key = Key::Service(instance_id(id));
-        files.write(&key, || host.entries.get(&key).cloned()).unwrap();
-    }
-    let stored = files.read().unwrap();
-    assert_eq!((stored.entries.len(), stored.incomplete), (2, false));
-    let one = fs::read_dir(dir.path().join("state")).unwrap().map(|file| file.unwrap().path());
-    let one = one.filter(|path| path.extension().is_some()).min().unwrap();
-    fs::write(&one, "{").unwrap();
-    let stored = files.read().unwrap();
-    assert_eq!((stored.entries.len(), stored.incomplete), (1, true));
-    assert!(!one.exists() && one.with_extension("damaged").exists());
-    files.set_incomplete().unwrap();
-    assert!(files.read().unwrap().incomplete, "until the registry has replaced the entry");
 }
 
 #[test]

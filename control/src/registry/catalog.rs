@@ -9,29 +9,11 @@ use callboard_proto::api::check::NewCheck;
 use callboard_proto::check::CheckOwner;
 use callboard_proto::text::Text;
 use callboard_proto::{Check, CheckId, CheckStatus, Index, Instance, InstanceId, Node, NodeName, ServiceName};
-use imbl::OrdSet;
-use imbl::ordmap::DiffItem;
 
 use super::command::{Missing, NodeUpdate, Outcome, Prune, Refusal, Registration};
 use super::state::{Change, Registry};
 use super::table::ServiceRow;
 use super::topic::Topic;
-
-/// A difference between the checks of two states.
-#[derive(Debug)]
-pub enum CheckChange<'a> {
-    /// It is new.
-    Added(&'a Arc<Check>),
-    /// It changed.
-    Updated {
-        /// The old row.
-        before: &'a Arc<Check>,
-        /// The new row.
-        after: &'a Arc<Check>,
-    },
-    /// It was removed.
-    Removed(&'a Arc<Check>),
-}
 
 impl Registry {
     pub(super) fn register(&mut self, registration: Registration, change: &mut Change<'_>) -> Outcome {
@@ -102,15 +84,11 @@ impl Registry {
             self.leave_service(&known.service, &place, change);
         }
         let service = instance.service.folded();
-        let row = self.services.entry(service).or_insert_with(|| ServiceRow {
-            name: instance.service.clone(),
-            index: change.at,
-            members: OrdSet::new(),
-        });
+        let row = self.services.entry(service).or_insert_with(|| ServiceRow::new(instance.service.clone(), change.at));
         if row.members.insert(place.clone()).is_none() {
             self.slots.join(&instance.service.folded(), &place);
         }
-        self.bump_service(&instance.service, change);
+        self.bump_service(&instance.service, Some((key, &instance.id)), change);
         if let Some(known) = &known {
             self.mesh.leave(&place, known);
         }
@@ -268,7 +246,7 @@ impl Registry {
         let Some(row) = self.services.get_mut(&folded) else { return };
         row.members.remove(place);
         self.slots.leave(&folded, place, change.at);
-        row.index = change.at;
+        row.touch(change.at, self.nodes.get(&place.0).map(|node| (&node.name, &place.1)));
         if row.members.is_empty() {
             self.services.remove(&folded);
             self.table_indexes.extinction = change.at;
@@ -276,17 +254,24 @@ impl Registry {
         change.touch(Topic::Service(folded));
     }
 
-    fn bump_service(&mut self, service: &ServiceName, change: &mut Change<'_>) {
+    /// Moves the index of a service. `place` is the instance that changed, if it is only one.
+    fn bump_service(
+        &mut self,
+        service: &ServiceName,
+        place: Option<(&NodeName, &InstanceId)>,
+        change: &mut Change<'_>,
+    ) {
         let folded = service.folded();
         if let Some(row) = self.services.get_mut(&folded) {
-            row.index = change.touch(Topic::Service(folded));
+            let instance = place.and_then(|(key, id)| Some((&self.nodes.get(key)?.name, id)));
+            row.touch(change.touch(Topic::Service(folded)), instance);
         }
     }
 
     pub(super) fn bump_services_on(&mut self, key: &NodeName, change: &mut Change<'_>) {
         let services: Vec<ServiceName> = self.instances_on(key).map(|instance| instance.service.clone()).collect();
         for service in services {
-            self.bump_service(&service, change);
+            self.bump_service(&service, None, change);
         }
     }
 
@@ -294,7 +279,7 @@ impl Registry {
         if check.instance.is_none() {
             self.bump_services_on(key, change);
         } else {
-            self.bump_service(&check.service, change);
+            self.bump_service(&check.service, Some((key, &check.instance)), change);
         }
     }
 }
@@ -306,12 +291,18 @@ impl Registry {
         self.services.values()
     }
 
+    /// The row of a service that has instances.
+    #[must_use]
+    pub fn service_row(&self, name: &ServiceName) -> Option<&ServiceRow> {
+        self.services.get(&name.folded())
+    }
+
     /// The instances of a service with their nodes, by node and id.
     pub fn service<'a>(
         &'a self,
         name: &ServiceName,
     ) -> impl Iterator<Item = (&'a Arc<Node>, &'a Arc<Instance>)> + use<'a> {
-        self.services.get(&name.folded()).into_iter().flat_map(|row| self.members(row))
+        self.service_row(name).into_iter().flat_map(|row| self.members(row))
     }
 
     /// The same, from the row of the service.
@@ -370,15 +361,6 @@ impl Registry {
         self.check_owners
             .iter()
             .filter_map(|((node, id), instance)| self.checks.get(&(node.clone(), instance.clone(), id.clone())))
-    }
-
-    /// The differences from the checks of an earlier state. Cheap when both share most of their rows.
-    pub fn checks_since<'a>(&'a self, earlier: &'a Registry) -> impl Iterator<Item = CheckChange<'a>> {
-        earlier.checks.diff(&self.checks).map(|item| match item {
-            DiffItem::Add(_, check) => CheckChange::Added(check),
-            DiffItem::Update { old: (_, before), new: (_, after) } => CheckChange::Updated { before, after },
-            DiffItem::Remove(_, check) => CheckChange::Removed(check),
-        })
     }
 
     /// The index of the last change of any instance.

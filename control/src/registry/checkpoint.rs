@@ -11,7 +11,6 @@ use callboard_proto::kv::KvEntry;
 use callboard_proto::session::SessionRow;
 use callboard_proto::text::Text;
 use callboard_proto::{Check, Index, Instance, Node, NodeName, ServiceName};
-use imbl::OrdSet;
 use serde::{Deserialize, Serialize};
 
 use super::command::{Hidden, NEWEST_COMMANDS, QueryBody};
@@ -190,7 +189,7 @@ impl Registry {
         self.node_ids = ids.map(|node| (node.id.clone(), node.name.folded())).collect();
         self.nodes = nodes.into_iter().map(|node| (node.name.folded(), node)).collect();
         for (name, index) in services {
-            let row = ServiceRow { name: name.clone(), index, members: OrdSet::new() };
+            let row = ServiceRow::new(name.clone(), index);
             self.services.insert(name.folded(), row);
         }
         for (node, instance) in instances {

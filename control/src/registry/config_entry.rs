@@ -14,6 +14,15 @@ use super::state::{Change, Registry};
 use super::table::{ConfigRow, ConfigTable, folded};
 use super::topic::Topic;
 
+/// The kinds of entries that discovery chains are compiled from.
+pub const CHAIN_KINDS: [EntryKind; 5] = [
+    EntryKind::ServiceDefaults,
+    EntryKind::ProxyDefaults,
+    EntryKind::ServiceRouter,
+    EntryKind::ServiceSplitter,
+    EntryKind::ServiceResolver,
+];
+
 impl Registry {
     pub(super) fn set_config(&mut self, body: Text, cas: Option<Index>, change: &mut Change<'_>) -> Outcome {
         let row = match ConfigRow::read(body, change.at, change.at) {

@@ -6,7 +6,7 @@
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-use callboard_proto::{Instance, Node, ServiceName};
+use callboard_proto::{Index, Instance, Node, ServiceName};
 
 use super::state::Registry;
 use super::table::{IdAllocator, MeshMembers};
@@ -24,6 +24,14 @@ impl Registry {
     ) -> impl Iterator<Item = (&'a Arc<Node>, &'a Arc<Instance>)> + use<'a> {
         let members = self.mesh.services.get(&name.folded()).into_iter().flat_map(|speakers| &speakers.members);
         members.filter_map(|place| Some((self.nodes.get(&place.0)?, self.instances.get(place)?)))
+    }
+
+    /// The index of the last change that may affect which of these instances are healthy.
+    #[must_use]
+    pub fn mesh_index(&self, name: &ServiceName) -> Index {
+        // Proxies are instances of other services, whose index counts their checks.
+        let proxies = self.mesh_service(name).map(|(_, instance)| self.service_index(&instance.service));
+        proxies.fold(self.service_index(name).max(self.services_index()), Ord::max)
     }
 
     /// The virtual address of a service; none without mesh instances.

@@ -20,6 +20,7 @@ mod mesh;
 mod node;
 mod query;
 mod restore;
+mod row_change;
 mod session;
 mod slot;
 mod state;
@@ -30,7 +31,6 @@ mod txn;
 #[cfg(test)]
 mod tests;
 
-pub use catalog::CheckChange;
 pub use checkpoint::CheckpointError;
 pub use command::{
     AclCommand, AclRefusal, AutopilotCommand, AutopilotSettings, COORDINATES_MAX, CaRoot, CaSettings, Command,
@@ -39,8 +39,10 @@ pub use command::{
     Refusal, Registration, RestoreCommand, RowVerb, TxnFault, TxnOp, TxnOutcome, TxnRow, Write, entry_beginning,
     known_entry,
 };
+pub use config_entry::CHAIN_KINDS;
 pub use excerpt::Excerpt;
 pub use query::Resolved;
+pub use row_change::{CheckChange, RowChange};
 pub use session::SessionChange;
 pub use state::Registry;
 pub use table::{AutopilotRow, ConfigRow, QueryRow, ServiceRow};

@@ -42,6 +42,12 @@ pub enum Topic {
     KeyPrefix(Text),
 }
 
+impl Topic {
+    /// What can change the permissions of a token.
+    pub const PERMISSIONS: [Topic; 3] =
+        [Topic::Acl(AclTopic::Tokens), Topic::Acl(AclTopic::Roles), Topic::Acl(AclTopic::Policies)];
+}
+
 /// The topics changed by a batch of commands, and the locks lost when their sessions ended.
 #[derive(Debug, Clone, Default)]
 pub struct ChangedTopics {

@@ -26,8 +26,8 @@ use crate::tls::{Purpose, Tls, TlsError, TlsSettings, TlsVersion};
 pub(super) fn identity(
     config: &Config,
     cluster: &Cluster,
-    http: Option<SocketAddr>,
-    dns: Option<SocketAddr>,
+    (http, dns): (Option<SocketAddr>, Option<SocketAddr>),
+    grpc: (Option<SocketAddr>, Option<SocketAddr>),
 ) -> Identity {
     let local = cluster.local_member();
     let port = |address: Option<SocketAddr>| address.map_or(-1, |address| i32::from(address.port()));
@@ -43,6 +43,7 @@ pub(super) fn identity(
         client: net.client.clone(),
         http_port: port(http),
         dns_port: port(dns),
+        grpc_ports: (port(grpc.0), port(grpc.1)),
         server_port: local.rpc.port(),
         serf_port: local.gossip.port(),
         serf_wan_port: net.serf_wan_port,
@@ -81,10 +82,10 @@ pub(super) fn cluster_options(
         send_plain: !cluster.encrypt_verify_outgoing,
     })?;
     let network = Network {
-        rpc,
+        rpc: Box::new(rpc),
         tls,
         connections_per_address: config.limits.node_connections_per_client,
-        gossip: GossipSockets { udp: gossip.0, tcp: gossip.1 },
+        gossip: GossipSockets::new(gossip.0, gossip.1),
         keyring,
         advertise: config.net.advertise,
         name: config.node_name.clone(),
@@ -97,7 +98,16 @@ pub(super) fn cluster_options(
     };
     let raft_multiplier = u32::try_from(cluster.raft_multiplier).unwrap_or(1);
     let (leader_wait, autopilot) = (cluster.leader_wait, cluster.autopilot.clone());
-    Ok(ClusterOptions { data_dir, bootstrap: bootstrap_mode(config), network, leader_wait, raft_multiplier, autopilot })
+    let consensus = callboard_consensus::Options::default();
+    Ok(ClusterOptions {
+        data_dir,
+        consensus,
+        bootstrap: bootstrap_mode(config),
+        network,
+        leader_wait,
+        raft_multiplier,
+        autopilot,
+    })
 }
 
 pub(super) fn acl_settings(config: &Config) -> AclSettings {

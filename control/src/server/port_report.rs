@@ -8,7 +8,13 @@ use super::options::server_name;
 use crate::config::{Config, TlsInterface};
 
 /// Logs one line for each open port.
-pub(super) fn log(config: &Config, http: Option<SocketAddr>, https: Option<SocketAddr>, dns: Option<SocketAddr>) {
+pub(super) fn log(
+    config: &Config,
+    http: Option<SocketAddr>,
+    https: Option<SocketAddr>,
+    dns: Option<SocketAddr>,
+    grpc: Option<SocketAddr>,
+) {
     let token = if config.acl.enabled { "a token with the rights for the request" } else { "nothing" };
     let https_needs = match config.tls.https.verify_incoming {
         true => format!("a certificate of tls.https.ca_file, and {token}"),
@@ -20,6 +26,7 @@ pub(super) fn log(config: &Config, http: Option<SocketAddr>, https: Option<Socke
         ("gossip", true, gossip.to_owned()),
         ("HTTP", http.is_some(), token.to_owned()),
         ("HTTPS", https.is_some(), https_needs),
+        ("gRPC (xDS)", grpc.is_some(), format!("{token}; proxies need service:write")),
         ("DNS", dns.is_some(), "nothing; answers have what the DNS token may read".to_owned()),
     ];
     for (port, _, needs) in lines.into_iter().filter(|(_, is_open, _)| *is_open) {

@@ -24,8 +24,9 @@ use super::port_report;
 use super::process::Process;
 use super::self_registration::keep_registered;
 use crate::acl::Acl;
+use crate::change_log::ChangeLog;
 use crate::check::{CheckSettings, Checks, watch};
-use crate::cluster::{AccessControl, Cluster, HeartbeatOutcome, LeaderMemory, RpcTls, retry_join};
+use crate::cluster::{AccessControl, Cluster, HeartbeatOutcome, LeaderMemory, PresenceId, RpcTls, retry_join};
 use crate::config::{ClusterSettings, Config};
 use crate::config_services::{ConfigServices, lacks_local_state};
 use crate::connect::Authority;
@@ -41,7 +42,8 @@ use crate::reload::Reloader;
 use crate::session::{SessionSettings, Sessions};
 use crate::telemetry::Telemetry;
 use crate::tls::{Purpose, Tls};
-use crate::{acl, connect, dns, event, exec, service_manager, session, settings, telemetry, tls};
+use crate::xds::{GrpcListener, Xds};
+use crate::{acl, change_log, connect, dns, event, exec, service_manager, session, settings, telemetry, tls, xds};
 
 /// A running control node.
 pub struct Server {
@@ -76,8 +78,12 @@ impl LeaderMemory for Memory {
         self.sessions.renew_local(session).is_some()
     }
 
-    fn heartbeat(&self, node: &NodeName, check: &CheckId) -> HeartbeatOutcome {
-        self.checks.renew_local(&(node.folded(), check.clone()))
+    fn heartbeat(&self, node: &NodeName, check: &CheckId, presence: Option<PresenceId>) -> HeartbeatOutcome {
+        self.checks.renew_local(&(node.folded(), check.clone()), presence)
+    }
+
+    fn presence_lost(&self, presence: PresenceId) {
+        self.checks.presence_lost(presence);
     }
 
     fn checks_registered(&self, node: &NodeName, checks: &[CheckId]) {
@@ -106,6 +112,7 @@ impl Server {
             Some(_) => Some(Tls::load(Purpose::Https, tls_settings(&config.tls.https))?),
         };
         let dns_address = listeners.dns_address().map_err(|source| Error::Socket { what: "DNS", source })?;
+        let grpc = listeners.grpc_addresses().map_err(|source| Error::Socket { what: "gRPC", source })?;
         let acl = Arc::new(Acl::new(acl_settings(&config))?);
         let between = options::between_nodes(&config)?;
         let rpc_tls = between.clone().map(|tls| RpcTls::new(tls, &options::server_name(&config))).transpose();
@@ -115,7 +122,7 @@ impl Server {
         acl.attach(&cluster);
         // The first start has created files.
         secure_data_folder(&config);
-        let identity = Arc::new(identity(&config, &cluster, http, dns_address));
+        let identity = Arc::new(identity(&config, &cluster, (http, dns_address), grpc));
         let telemetry = Telemetry::new(routes(), settings::naming(&config));
         let check_settings = CheckSettings {
             scripts: config.scripts,
@@ -137,7 +144,7 @@ impl Server {
             path: folder.join("local-state"),
             outdated: list.as_deref().is_some_and(lacks_local_state),
         });
-        let local = LocalState::open(cluster.clone(), acl.clone(), identity.clone(), state);
+        let local = LocalState::open(cluster.clone(), acl.clone(), identity.clone(), state).await;
         let local = local.map_err(Error::LocalState)?;
         // The local state has taken over what it needs.
         cluster.follow_servers();
@@ -153,7 +160,8 @@ impl Server {
         reload_http_limits(&mut reloader, limits.clone());
         reload_identity(&mut reloader, identity.clone(), cluster.clone());
         reload_tokens(&mut reloader, acl.clone(), config.clone());
-        let certificates: Vec<Arc<Tls>> = tls.iter().cloned().chain(between).collect();
+        let grpc_tls = tls_for_grpc(&config, !listeners.grpc_tls.is_empty());
+        let certificates: Vec<Arc<Tls>> = tls.iter().chain(&grpc_tls).cloned().chain(between).collect();
         reload_certificates(&mut reloader, certificates.clone());
         reload_definitions(&mut reloader, services.clone());
         let reloader = Arc::new(reloader);
@@ -165,6 +173,7 @@ impl Server {
             }
         };
         let leave = CancellationToken::new();
+        let changes = ChangeLog::default();
         let api = Api::new(Parts {
             cluster: cluster.clone(),
             local: local.clone(),
@@ -172,6 +181,7 @@ impl Server {
             sessions: sessions.clone(),
             authority: authority.clone(),
             events: events.clone(),
+            changes: changes.clone(),
             acl: acl.clone(),
             identity: identity.clone(),
             telemetry: telemetry.clone(),
@@ -191,6 +201,9 @@ impl Server {
                 return Err(Error::Join(error));
             }
         }
+        let (cluster_of, acl_of, of) = (cluster.clone(), acl.clone(), identity.clone());
+        let xds = Xds::new(cluster_of, acl_of, authority.clone(), of, telemetry.clone(), stop.clone());
+        cluster.set_stream_handler(xds::answer_agents(xds.clone()));
         let tasks = TaskTracker::new();
         if !config.cluster.retry_join.is_empty() {
             tasks.spawn(join_or_stop(cluster.clone(), config.cluster.clone(), stop.clone()));
@@ -219,6 +232,9 @@ impl Server {
         }
         tasks.spawn(acl::follow_leader(acl.clone(), cluster.clone(), stop.clone()));
         tasks.spawn(watch(checks, stop.clone()));
+        if !cluster.observes() {
+            tasks.spawn(change_log::follow(changes, cluster.clone(), events.clone(), stop.clone()));
+        }
         tasks.spawn(event::listen(events, stop.clone()));
         if config.remote_exec {
             let exec = Exec::new(cluster.clone(), acl.clone(), config.node_name.clone());
@@ -230,6 +246,12 @@ impl Server {
             tasks.spawn(telemetry::push(telemetry.clone(), cluster.clone(), receiver, stop.clone()));
         }
         tasks.spawn(connect::watch(authority, stop.clone()));
+        let mut grpc_listeners: Vec<GrpcListener> = listeners.grpc.into_iter().map(GrpcListener::Plain).collect();
+        if let Some(tls) = &grpc_tls {
+            grpc_listeners
+                .extend(listeners.grpc_tls.into_iter().map(|listener| GrpcListener::Tls(listener, tls.clone())));
+        }
+        tasks.spawn(xds::serve(xds, grpc_listeners, stop.clone()));
         let mut http_listeners = listeners.http;
         if let Some(tls) = tls {
             http_listeners.extend(listeners.https.into_iter().map(|listener| HttpListener::Tls(listener, tls.clone())));
@@ -251,8 +273,8 @@ impl Server {
                 stop.clone(),
             ));
         }
-        port_report::log(&config, http, https, dns_address);
-        info!(?http, ?https, dns = ?dns_address, "serving");
+        port_report::log(&config, http, https, dns_address, grpc.0.or(grpc.1));
+        info!(?http, ?https, dns = ?dns_address, grpc = ?grpc.0, grpc_tls = ?grpc.1, "serving");
         let node_name = config.node_name.clone();
         Ok(Server {
             http,
@@ -334,6 +356,16 @@ impl Server {
             Some(reason) => Err(Error::LogFailed { reason }),
         }
     }
+}
+
+/// TLS for the gRPC port; `None`, with the reason in the log, if it cannot be served.
+fn tls_for_grpc(config: &Config, is_open: bool) -> Option<Arc<Tls>> {
+    if !is_open {
+        return None;
+    }
+    let settings = config.tls.grpc.clone();
+    let tls = settings.and_then(|own| Tls::load(Purpose::Grpc, tls_settings(&own)).map_err(|error| error.to_string()));
+    tls.inspect_err(|reason| warn!(reason, "gRPC with TLS (ports.grpc_tls) is not served")).ok()
 }
 
 /// Takes the permissions of other users from the data folder.

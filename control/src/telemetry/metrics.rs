@@ -19,6 +19,7 @@ use prometheus_client::registry::Registry as Series;
 use super::naming::Naming;
 use super::operations::{OPERATIONS, operation};
 use super::server_metrics::ServerMetrics;
+use super::xds::XdsMetrics;
 use crate::cluster::Cluster;
 use crate::dns::DnsCounters;
 use crate::timings::Timings;
@@ -37,6 +38,7 @@ pub struct Telemetry {
     pub(super) operations: [Timings; OPERATIONS.len()],
     pub(super) server: ServerMetrics,
     pub(super) token_resolution: Timings,
+    xds: XdsMetrics,
 }
 
 pub(super) struct Route {
@@ -55,6 +57,7 @@ pub(super) struct StateGauges {
     pub(super) nodes: Gauge,
     pub(super) services: Gauge,
     pub(super) waiters: Gauge,
+    presences: Gauge<u64, AtomicU64>,
     pub(super) wakeups: Counter,
     pub(super) term: Gauge<u64, AtomicU64>,
     pub(super) committed: Gauge<u64, AtomicU64>,
@@ -100,6 +103,8 @@ impl Telemetry {
         series.register("http_connections", "Open HTTP connections", connections.clone());
         let state = StateGauges::default();
         state.register(&mut series);
+        let xds = XdsMetrics::default();
+        xds.register(&mut series);
         Arc::new(Telemetry {
             series,
             routes,
@@ -110,6 +115,7 @@ impl Telemetry {
             operations: Default::default(),
             server: ServerMetrics::default(),
             token_resolution: Timings::default(),
+            xds,
         })
     }
 
@@ -151,6 +157,22 @@ impl Telemetry {
         GaugeGuard::in_gauge(&self.state.waiters)
     }
 
+    /// Sets the number of presences.
+    pub(crate) fn set_presences(&self, count: usize) {
+        self.state.presences.set(count as u64);
+    }
+
+    /// The metrics of the xDS streams.
+    pub(crate) fn xds(&self) -> &XdsMetrics {
+        &self.xds
+    }
+
+    /// Counts an xDS stream until the guard is dropped.
+    #[must_use]
+    pub(crate) fn xds_stream(&self) -> GaugeGuard {
+        GaugeGuard::in_gauge(&self.xds.streams)
+    }
+
     /// The counters of the DNS server.
     #[must_use]
     pub fn dns(&self) -> &Arc<DnsCounters> {
@@ -182,6 +204,7 @@ impl StateGauges {
         series.register("catalog_services", "Services in the registry", self.services.clone());
         series.register("watch_waiters", "Blocked reads", self.waiters.clone());
         series.register("watch_wakeups", "Readers woken by a change", self.wakeups.clone());
+        series.register("presences", "Processes whose end this leader would notice", self.presences.clone());
         series.register("raft_term", "Raft term", self.term.clone());
         series.register("raft_commit_index", "Index of the last committed log entry", self.committed.clone());
         series.register("raft_applied_index", "Index of the last applied log entry", self.applied.clone());

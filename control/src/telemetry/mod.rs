@@ -8,6 +8,7 @@ mod operations;
 mod push;
 mod server_metrics;
 mod statsd;
+mod xds;
 
 pub use follow::follow;
 pub(crate) use metrics::GaugeGuard;

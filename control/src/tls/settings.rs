@@ -52,6 +52,8 @@ impl TlsSettings {
 pub enum Purpose {
     /// The HTTPS port: HTTP/2 and HTTP/1.1.
     Https,
+    /// The gRPC port: HTTP/2.
+    Grpc,
     /// Between control nodes.
     InternalRpc,
 }
@@ -62,6 +64,7 @@ impl Purpose {
     pub fn as_str(self) -> &'static str {
         match self {
             Purpose::Https => "tls.https",
+            Purpose::Grpc => "tls.grpc",
             Purpose::InternalRpc => "tls.internal_rpc",
         }
     }
@@ -69,6 +72,7 @@ impl Purpose {
     pub(super) fn protocols(self) -> Vec<Vec<u8>> {
         match self {
             Purpose::Https => vec![b"h2".to_vec(), b"http/1.1".to_vec()],
+            Purpose::Grpc => vec![b"h2".to_vec()],
             Purpose::InternalRpc => vec![b"http/1.1".to_vec()],
         }
     }

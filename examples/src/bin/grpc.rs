@@ -1,6 +1,7 @@
 //! gRPC both ways with tonic: a server that registers itself, and a client whose calls are balanced one by one.
 //!
 //! `cargo run --bin grpc` starts two servers of the standard health service, calls them by name, drains both and exits.
+//! With `--serve` it runs one server until Ctrl-C or SIGTERM, for clients such as `examples/grpc_client.py`.
 #![allow(clippy::print_stdout, reason = "an example prints what it does")]
 
 use std::error::Error;
@@ -20,7 +21,17 @@ use tonic_health::pb::health_client::HealthClient;
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
+    // The handler is installed first, so a signal during the start is not lost.
+    let shutdown = callboard::signal::shutdown();
     let client = Client::from_env()?;
+    if std::env::args().any(|argument| argument == "--serve") {
+        let server = GrpcServer::start(&client).await?;
+        println!("serving");
+        shutdown.await;
+        println!("the server handled {} calls", server.stop().await?);
+        client.shutdown().await;
+        return Ok(());
+    }
     let servers = [GrpcServer::start(&client).await?, GrpcServer::start(&client).await?];
 
     // A channel for any client that tonic generates. Each call picks an instance, although connections are kept.

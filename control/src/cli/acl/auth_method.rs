@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 use super::format::{listed, method, policy, print_object, rule, template, variables, whole_id};
 use crate::cli::client::{ClientFlags, Target, decode, rows};
 use crate::cli::error::{CommandResult, Failure, Kind};
-use crate::cli::flags::ShapeFlag;
-use crate::cli::input::data;
+use crate::cli::flags::{ListFlag, ShapeFlag};
+use crate::cli::input::argument_text;
 use crate::cli::output::print_line;
 
 /// Manage auth methods
@@ -75,7 +75,7 @@ struct Named {
 #[derive(Debug, Args)]
 struct List {
     #[command(flatten)]
-    shape: ShapeFlag,
+    shape: ListFlag,
     #[command(flatten)]
     client: ClientFlags,
 }
@@ -144,7 +144,7 @@ struct RuleList {
     #[arg(long, value_name = "NAME")]
     method: Option<String>,
     #[command(flatten)]
-    shape: ShapeFlag,
+    shape: ListFlag,
     #[command(flatten)]
     client: ClientFlags,
 }
@@ -206,7 +206,7 @@ fn write_method(flags: &MethodWrite, body: &mut Value) -> Result<(), Failure> {
         ],
     );
     if let Some(word) = &flags.config {
-        let config: Value = serde_json::from_slice(&data(word)?)
+        let config: Value = serde_json::from_str(&argument_text(word)?)
             .map_err(|error| Failure::caused_by(Kind::Usage, "-config is not JSON", &error))?;
         body["Config"] = config;
     }

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use crate::cli::client::{Api, Target, rows};
 use crate::cli::error::{Failure, Kind};
-use crate::cli::flags::ShapeFlag;
+use crate::cli::flags::{ListFlag, ShapeFlag};
 use crate::cli::output::{print_line, text};
 
 /// Prints one object.
@@ -14,9 +14,11 @@ pub(crate) fn print_object(value: &Value, shape: &ShapeFlag, lines: fn(&Value) -
 }
 
 /// Prints a list of objects, with an empty line after each.
-pub(crate) fn listed(found: &[Value], shape: &ShapeFlag, lines: fn(&Value) -> String) -> Result<(), Failure> {
+pub(crate) fn listed(found: &[Value], shape: &ListFlag, lines: fn(&Value) -> String) -> Result<(), Failure> {
     if shape.is_data() {
-        return shape.print(&found);
+        // What other commands take to name the object.
+        let fields = ["AccessorID", "Name", "TemplateName", "ID"];
+        return shape.print(&found, found.iter().filter_map(|row| fields.iter().find_map(|field| row[field].as_str())));
     }
     found.iter().try_for_each(|value| print_line(lines(value)))
 }

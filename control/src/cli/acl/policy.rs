@@ -5,9 +5,9 @@ use serde_json::{Value, json};
 
 use super::format::{Links, Which, listed, policy, print_object, role};
 use crate::cli::client::{Api, ClientFlags, Target, decode, rows};
-use crate::cli::error::{CommandResult, Failure, Kind};
-use crate::cli::flags::ShapeFlag;
-use crate::cli::input::data;
+use crate::cli::error::{CommandResult, Failure};
+use crate::cli::flags::{ListFlag, ShapeFlag};
+use crate::cli::input::argument_text;
 use crate::cli::output::{print_line, text};
 
 /// Manage policies
@@ -144,7 +144,7 @@ struct Delete {
 #[derive(Debug, Args)]
 struct List {
     #[command(flatten)]
-    shape: ShapeFlag,
+    shape: ListFlag,
     #[command(flatten)]
     client: ClientFlags,
 }
@@ -207,17 +207,12 @@ impl ObjectType {
     }
 }
 
-fn rules(word: &str) -> Result<String, Failure> {
-    let bytes = data(word)?;
-    String::from_utf8(bytes).map_err(|error| Failure::caused_by(Kind::Usage, "the rules are not UTF-8 text", &error))
-}
-
 /// Runs a subcommand of `acl policy`.
 pub(crate) async fn policies(policies: Policies) -> CommandResult {
     match policies.command {
         PolicyCommand::Create(flags) => {
             let mut body = json!({"Name": flags.name, "Description": flags.description});
-            body["Rules"] = json!(flags.rules.as_deref().map(rules).transpose()?.unwrap_or_default());
+            body["Rules"] = json!(flags.rules.as_deref().map(argument_text).transpose()?.unwrap_or_default());
             if !flags.valid_datacenter.is_empty() {
                 body["Datacenters"] = json!(flags.valid_datacenter);
             }
@@ -232,7 +227,7 @@ pub(crate) async fn policies(policies: Policies) -> CommandResult {
             let changes = [
                 ("Name", flags.which.name.clone()),
                 ("Description", flags.description),
-                ("Rules", flags.rules.as_deref().map(rules).transpose()?),
+                ("Rules", flags.rules.as_deref().map(argument_text).transpose()?),
             ];
             for (member, value) in changes {
                 if let Some(value) = value {

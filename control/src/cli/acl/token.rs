@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::format::{Links, linked, listed, print_object, token, whole_id};
 use crate::cli::client::{Api, ClientFlags, Secret, Target, decode, rows};
 use crate::cli::error::{CommandResult, Failure};
-use crate::cli::flags::ShapeFlag;
+use crate::cli::flags::{ListFlag, ShapeFlag};
 use crate::cli::output::{print_line, text};
 
 /// The path of the list.
@@ -142,7 +142,7 @@ struct One {
 #[derive(Debug, Args)]
 struct List {
     #[command(flatten)]
-    shape: ShapeFlag,
+    shape: ListFlag,
     #[command(flatten)]
     client: ClientFlags,
 }

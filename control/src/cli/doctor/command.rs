@@ -11,7 +11,6 @@ use crate::cli::client::ClientFlags;
 use crate::cli::error::{CommandResult, PROBLEMS_FOUND};
 use crate::cli::flags::ShapeFlag;
 use crate::cli::output::write;
-use crate::cli::terminal::Terminal;
 
 /// Find out why something does not work, and what to do
 ///
@@ -42,7 +41,7 @@ pub(in crate::cli) async fn run(doctor: Doctor) -> CommandResult {
     let findings = judge(&Box::pin(facts::gather(&doctor.client, doctor.service.as_deref())).await?);
     match doctor.shape.is_data() {
         true => doctor.shape.print(&json!({"Findings": findings.0}))?,
-        false => write(screen(&findings, &Terminal::of_stdout()).as_bytes())?,
+        false => write(screen(&findings, &doctor.shape.terminal()).as_bytes())?,
     }
     Ok(if findings.count(Outcome::Failed) > 0 { PROBLEMS_FOUND } else { 0 })
 }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::keys::{tree, value, without_leading_slash};
 use crate::cli::client::{ClientFlags, Target};
 use crate::cli::error::{CommandResult, Failure, Kind};
-use crate::cli::input::data;
+use crate::cli::input::argument_text;
 use crate::cli::output::{pretty, print_line};
 
 /// Print keys as JSON
@@ -37,9 +37,9 @@ pub(crate) struct Import {
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Exported {
     #[serde(alias = "Key")]
-    key: String,
+    pub(super) key: String,
     #[serde(default, alias = "Flags")]
-    flags: u64,
+    pub(super) flags: u64,
     /// Null for an empty value, in a response of the HTTP API.
     #[serde(default, alias = "Value")]
     value: Option<String>,
@@ -69,20 +69,9 @@ fn tabbed(text: &str) -> String {
 /// Runs `kv import`.
 pub(crate) async fn import(import: Import) -> CommandResult {
     let api = import.client.api()?;
-    let text = document(&import.data)?;
-    let rows: Vec<Exported> = serde_json::from_slice(text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&text))
-        .map_err(|error| {
-            let wanted = r#"Cannot unmarshal data; expected [{"key": …, "flags": …, "value": base64}, …]"#;
-            Failure::caused_by(Kind::Usage, format!("Error! {wanted}"), &error)
-        })?;
-    let mut values = Vec::with_capacity(rows.len());
-    for row in &rows {
-        let wrong =
-            |error| Failure::caused_by(Kind::Usage, format!("Error! The value of {} is not base64", row.key), &error);
-        values.push(STANDARD.decode(row.value.as_deref().unwrap_or_default()).map_err(wrong)?);
-    }
+    let rows = read_document(&import.data)?;
     let count = rows.len();
-    for (done, (row, value)) in rows.iter().zip(values).enumerate() {
+    for (done, (row, value)) in rows.into_iter().enumerate() {
         let key = format!("{}{}", import.prefix, row.key);
         let target = Target::of("/v1/kv/", without_leading_slash(&key)).parameter_if(
             "flags",
@@ -102,10 +91,27 @@ pub(crate) async fn import(import: Import) -> CommandResult {
     Ok(0)
 }
 
+/// The keys of a document, each with its decoded value.
+pub(super) fn read_document(word: &str) -> Result<Vec<(Exported, Vec<u8>)>, Failure> {
+    let text = document(word)?;
+    let rows: Vec<Exported> = serde_json::from_str(&text).map_err(|error| {
+        let wanted = r#"Cannot unmarshal data; expected [{"key": …, "flags": …, "value": base64}, …]"#;
+        Failure::caused_by(Kind::Usage, format!("Error! {wanted}"), &error)
+    })?;
+    let mut values = Vec::with_capacity(rows.len());
+    for row in &rows {
+        let wrong =
+            |error| Failure::caused_by(Kind::Usage, format!("Error! The value of {} is not base64", row.key), &error);
+        values.push(STANDARD.decode(row.value.as_deref().unwrap_or_default()).map_err(wrong)?);
+    }
+    Ok(rows.into_iter().zip(values).collect())
+}
+
 /// Reads the document from an argument, a file or standard input.
-fn document(word: &str) -> Result<Vec<u8>, Failure> {
+fn document(word: &str) -> Result<String, Failure> {
     let is_text = word.trim_start().starts_with(['[', '{']);
-    if is_text || word == "-" || word.starts_with('@') { data(word) } else { data(&format!("@{word}")) }
+    let word = if is_text || word == "-" || word.starts_with('@') { word } else { &format!("@{word}") };
+    argument_text(word)
 }
 
 #[cfg(test)]
@@ -118,7 +124,7 @@ mod tests {
         let text = tabbed(&pretty(&rows).unwrap());
         assert_eq!(text, "[\n\t{\n\t\t\"key\": \"a\",\n\t\t\"flags\": 7,\n\t\t\"value\": \"Yg==\"\n\t}\n]");
         assert_eq!(serde_json::from_str::<Vec<Exported>>(&text).unwrap(), rows);
-        assert_eq!(document("[1]").unwrap(), b"[1]");
+        assert_eq!(document("[1]").unwrap(), "[1]");
         let response =
             r#"[{"LockIndex":0,"Key":"a","Flags":7,"Value":"Yg==","CreateIndex":1},{"Key":"b","Value":null}]"#;
         let read: Vec<Exported> = serde_json::from_str(response).unwrap();

@@ -5,7 +5,7 @@ use clap::{Args, Subcommand};
 use serde_json::Value;
 
 use super::keys::{self, value, without_leading_slash};
-use super::{bulk, put, tree};
+use super::{bulk, diff, edit, put, rename, tree};
 use crate::cli::client::{ClientFlags, Target, decode};
 use crate::cli::error::{CommandResult, Failure, Kind};
 use crate::cli::output::{print_line, write_value};
@@ -30,6 +30,9 @@ enum KvCommand {
     /// Import keys from the output of `kv export`
     Import(bulk::Import),
     Tree(tree::Tree),
+    Edit(edit::Edit),
+    Diff(diff::Diff),
+    Move(rename::Move),
 }
 
 #[derive(Debug, Args)]
@@ -81,6 +84,9 @@ pub(crate) async fn run(kv: Kv) -> CommandResult {
         KvCommand::Export(export) => bulk::export(export).await,
         KvCommand::Import(import) => bulk::import(import).await,
         KvCommand::Tree(tree) => tree::run(tree).await,
+        KvCommand::Edit(edit) => edit::run(edit).await,
+        KvCommand::Diff(diff) => diff::run(diff).await,
+        KvCommand::Move(flags) => rename::run(flags).await,
     }
 }
 
@@ -114,8 +120,7 @@ async fn read(get: Get) -> CommandResult {
         }
         return Ok(0);
     }
-    let found: Option<Vec<KvShown>> = api.json_if("Error querying Consul agent", Target::of("/v1/kv/", key)).await?;
-    let Some(row) = found.unwrap_or_default().into_iter().next() else {
+    let Some(row) = keys::one(&api, key).await? else {
         return Err(Failure::new(Kind::NotFound, format!("Error! No key exists at: {key}")));
     };
     if get.detailed {

@@ -1,9 +1,12 @@
-//! `kv`: read, write, delete, export and import keys.
+//! `kv`: read, write, compare, move, delete, export and import keys.
 
 mod bulk;
 mod command;
+mod diff;
+mod edit;
 mod keys;
 mod put;
+mod rename;
 mod tree;
 
 pub(super) use command::{Kv, run};

@@ -130,8 +130,12 @@ pub(crate) async fn export(export: Export) -> CommandResult {
     let written = private_files::create(path).and_then(|mut file| {
         file.write_all(document.as_bytes())?;
         file.write_all(b"\n")?;
-        file.sync_all()
+        // A pipe or a device cannot be synchronized.
+        if file.metadata()?.is_file() { file.sync_all() } else { Ok(()) }
     });
+    if written.as_ref().is_err_and(|error| error.kind() == std::io::ErrorKind::BrokenPipe) {
+        return Ok(0);
+    }
     written.map_err(|error| Failure::caused_by(Kind::Failed, format!("writing {}", path.display()), &error))?;
     print_note(format!("{} rows were written to {}", portable.len(), path.display()));
     Ok(0)

@@ -1,17 +1,18 @@
 //! The arguments and exit codes of `resolve`.
 
 use callboard::route::CallView;
+use callboard_proto::api::discovery_chain::ChainAnswer;
 use clap::Args;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Uri};
 
-use super::explain::explain;
 use super::facts;
 use super::screen::screen;
-use crate::cli::client::ClientFlags;
+use crate::cli::client::{Api, ClientFlags, Target};
 use crate::cli::error::{CommandResult, Failure, PROBLEMS_FOUND};
 use crate::cli::flags::ShapeFlag;
 use crate::cli::output::{print_note, write};
-use crate::cli::terminal::Terminal;
+use crate::explain::{Caller, explain};
+use crate::xds::ignored_by_grpc;
 
 /// Show which instances a client would call, and why
 ///
@@ -28,6 +29,7 @@ Exit codes:
 Examples:
   callboard resolve web
   callboard resolve web -explain
+  callboard resolve web -explain -client grpc
   callboard resolve web -explain -path /api/users -header 'x-canary: 1'
   callboard resolve web -zone eu-1a -o json | jq -r '.Instances[] | select(.Share > 0) | .Address'")]
 pub(in crate::cli) struct Resolve {
@@ -46,12 +48,32 @@ pub(in crate::cli) struct Resolve {
     /// Zone of the client
     #[arg(long)]
     zone: Option<String>,
+    /// Kind of client: the SDK and the sidecar follow all rules, gRPC's own balancer some of them
+    #[arg(long = "client", value_name = "KIND", default_value = "sdk")]
+    kind: ClientKind,
+    /// Key by which the client chooses the instance, if its policy does
+    #[arg(long)]
+    key: Option<String>,
     #[command(flatten)]
     shape: ShapeFlag,
     #[command(flatten)]
     client: ClientFlags,
     /// Name of the service
     service: String,
+}
+
+/// A kind of client.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+enum ClientKind {
+    Sdk,
+    Grpc,
+}
+
+/// The rules that gRPC's own balancer ignores.
+async fn ignored(api: &Api, service: &str) -> Result<Vec<String>, Failure> {
+    let target = Target::of("/v1/discovery-chain/", service);
+    let answer: ChainAnswer = api.json("Error compiling the rules", target).await?;
+    Ok(ignored_by_grpc(&answer.chain))
 }
 
 /// Prints the instances.
@@ -64,12 +86,16 @@ pub(in crate::cli) async fn run(resolve: Resolve) -> CommandResult {
     let method = method.map_err(|error| invalid("-method", &resolve.method, &error))?;
     let headers = headers(&resolve.header)?;
     let call = CallView { method: &method, uri: &uri, headers: &headers, source: None };
-    let facts = facts::gather(&resolve.client.api()?, &resolve.service).await?;
-    let is_filtered = facts.is_filtered;
-    let explanation = explain(facts, &resolve.service, &call, resolve.zone.as_deref())?;
+    let (facts, is_filtered) = facts::gather(&resolve.client.api()?, &resolve.service).await?;
+    let caller = Caller { call, zone: resolve.zone.as_deref(), key: resolve.key.as_deref() };
+    let mut explanation = explain(facts, &resolve.service, &caller)?;
+    if resolve.kind == ClientKind::Grpc {
+        let ignored = ignored(&resolve.client.api()?, &resolve.service).await?;
+        explanation.steps.extend(ignored.into_iter().map(|rule| format!("gRPC clients ignore {rule}")));
+    }
     match resolve.shape.is_data() {
         true => resolve.shape.print(&explanation)?,
-        false => write(screen(&explanation, resolve.explain, &Terminal::of_stdout()).as_bytes())?,
+        false => write(screen(&explanation, resolve.explain, &resolve.shape.terminal()).as_bytes())?,
     }
     if is_filtered {
         print_note("The result is incomplete: the token may not read all rules and instances");

@@ -5,30 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use callboard::route::{Rules, compile};
 use callboard_proto::api::config::ConfigShown;
 use callboard_proto::api::health::ServiceEntry;
-use callboard_proto::config_entry::{ConfigEntry, EntryKind, Route};
+use callboard_proto::config_entry::ConfigEntry;
 use serde_json::Value;
 
 use crate::cli::check_output::fill_outputs;
 use crate::cli::client::{Api, Target};
 use crate::cli::error::{Failure, Kind};
 use crate::cli::sight::Sight;
-
-/// The kinds of config entries that clients follow.
-const KINDS: [EntryKind; 4] =
-    [EntryKind::ServiceResolver, EntryKind::ServiceSplitter, EntryKind::ServiceRouter, EntryKind::ServiceDefaults];
-
-/// Everything that decides about the calls of a service.
-#[derive(Debug)]
-pub(super) struct Facts {
-    /// The rules; none if calls go to the service itself.
-    pub(super) rules: Option<Rules>,
-    /// The conditions of the service's routes, as JSON.
-    pub(super) routes: Vec<String>,
-    /// The instances of the service and of all services to which the rules lead.
-    pub(super) instances: BTreeMap<String, Vec<ServiceEntry>>,
-    /// Whether instances or rules are missing that the token may not read.
-    pub(super) is_filtered: bool,
-}
+use crate::explain::{Facts, RULE_KINDS, routes};
 
 /// Reads the config entries that clients follow. Returns with them whether some may be missing.
 ///
@@ -36,7 +20,7 @@ pub(super) struct Facts {
 /// If they cannot be read for another reason than a missing permission.
 pub(in crate::cli) async fn rule_entries(api: &Api) -> Result<(Vec<ConfigEntry>, bool), Failure> {
     let (mut entries, mut is_incomplete) = (Vec::new(), false);
-    for kind in KINDS {
+    for kind in RULE_KINDS {
         let shown: Sight<Vec<ConfigShown>> = api.look(Target::new(format!("/v1/config/{kind}"))).await?;
         match shown {
             Sight::Seen { value, is_filtered } => {
@@ -52,11 +36,11 @@ pub(in crate::cli) async fn rule_entries(api: &Api) -> Result<(Vec<ConfigEntry>,
     Ok((entries, is_incomplete))
 }
 
-/// Reads the facts.
+/// Reads the facts. Returns with them whether instances or rules are missing that the token may not read.
 ///
 /// # Errors
 /// If the service is unknown, or its rules cannot be followed.
-pub(super) async fn gather(api: &Api, service: &str) -> Result<Facts, Failure> {
+pub(super) async fn gather(api: &Api, service: &str) -> Result<(Facts, bool), Failure> {
     let (entries, mut is_filtered) = rule_entries(api).await?;
     let routes = entries.iter().flat_map(|entry| routes(entry, service)).collect();
     let rules = compile(&entries.into_iter().collect(), service, "").map_err(|error| {
@@ -85,20 +69,7 @@ pub(super) async fn gather(api: &Api, service: &str) -> Result<Facts, Failure> {
             None => failure.hint("callboard catalog services lists all"),
         });
     }
-    Ok(Facts { rules, routes, instances, is_filtered })
-}
-
-/// The conditions of the routes, if an entry is the router of the service.
-fn routes(entry: &ConfigEntry, service: &str) -> Vec<String> {
-    let ConfigEntry::Router(router) = entry else { return Vec::new() };
-    if !router.name.eq_ignore_ascii_case(service) {
-        return Vec::new();
-    }
-    let condition = |route: &Route| {
-        let http = route.matches.as_ref().and_then(|matches| matches.http.as_ref());
-        http.and_then(|http| serde_json::to_string(http).ok()).unwrap_or_else(|| "every call".to_owned())
-    };
-    router.routes.iter().map(condition).collect()
+    Ok((Facts { rules, routes, instances }, is_filtered))
 }
 
 /// The service with the most similar name.

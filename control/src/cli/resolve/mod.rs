@@ -1,9 +1,8 @@
 //! `resolve`: whom a client would call by the registry's rules, and why not the others.
 //!
-//! `facts` reads the rules and the instances, `explain` has the SDK follow them, and `screen` prints the result.
+//! `facts` reads the rules and the instances, `crate::explain` has the SDK follow them, and `screen` prints the result.
 
 mod command;
-mod explain;
 mod facts;
 mod screen;
 

@@ -1,7 +1,7 @@
 //! Prints the explanation for people.
 
-use super::explain::{Explanation, Instance, percent};
 use crate::cli::terminal::{Cell, Terminal, Tone};
+use crate::explain::{Explanation, Instance, percent};
 
 /// The instances as text; all of them, with the rules and reasons, if `explains`.
 pub(super) fn screen(explanation: &Explanation, explains: bool, terminal: &Terminal) -> String {

@@ -10,7 +10,6 @@ use crate::cli::client::ClientFlags;
 use crate::cli::error::{CommandResult, Failure, PARTLY_SEEN, PROBLEMS_FOUND};
 use crate::cli::flags::ShapeFlag;
 use crate::cli::output::write;
-use crate::cli::terminal::Terminal;
 
 /// Show the health of the cluster on one screen
 ///
@@ -49,7 +48,7 @@ pub(in crate::cli) async fn run(status: Status) -> CommandResult {
     let report = examine(&status.client).await?;
     match status.shape.is_data() {
         true => status.shape.print(&report)?,
-        false => write(screen(&report, &Terminal::of_stdout()).as_bytes())?,
+        false => write(screen(&report, &status.shape.terminal()).as_bytes())?,
     }
     Ok(match (report.is_critical(), report.hidden.is_empty()) {
         (true, _) => PROBLEMS_FOUND,

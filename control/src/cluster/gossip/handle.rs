@@ -1,5 +1,7 @@
 //! The handle of gossip: reads the member list and sends broadcasts.
 
+use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use callboard_proto::coordinate::Coordinate;
@@ -9,8 +11,10 @@ use super::broadcast::Broadcast;
 use super::error::JoinError;
 use super::keyring::Keyring;
 use super::member_list::MemberList;
+use super::push_pull::{self, Request, Response};
 use super::statement::{Statement, Statements};
 use super::task::TaskRequest;
+use crate::cluster::sockets::Dialer;
 
 /// The handle; clones share one task.
 #[derive(Clone)]
@@ -20,6 +24,7 @@ pub struct Gossip {
     pub(super) coordinate: watch::Receiver<Coordinate>,
     pub(super) keyring: Arc<Keyring>,
     pub(super) statements: Statements,
+    pub(super) dialer: Arc<dyn Dialer>,
     /// The name of this member.
     pub(super) name: Arc<str>,
     /// The port of gossip on this node, which is the default for addresses without one.
@@ -72,6 +77,11 @@ impl Gossip {
     /// States that this node keeps no copy of the registry. Called before it joins.
     pub(in crate::cluster) fn state_observer(&self) {
         self.statements.update(|before| Statement { observes: true, ..before });
+    }
+
+    /// Sends a request to a member.
+    pub(super) async fn ask(&self, to: SocketAddr, request: &Request) -> io::Result<Response> {
+        push_pull::send(&self.keyring, &self.statements, self.dialer.connect(to), request).await
     }
 
     /// Sends a request to the task.

@@ -6,7 +6,7 @@ use tokio::sync::oneshot;
 
 use super::error::JoinError;
 use super::handle::Gossip;
-use super::push_pull::{self, ClusterState, DUPLICATE, Request, Response};
+use super::push_pull::{ClusterState, DUPLICATE, Request, Response};
 use super::task::TaskRequest;
 
 impl Gossip {
@@ -35,8 +35,7 @@ impl Gossip {
         for _ in 0..2 {
             let ours = self.cluster_state().await?;
             let incarnation = ours.sender.incarnation;
-            let response =
-                push_pull::send(&self.keyring, &self.statements, address, &Request::PushPull(Box::new(ours))).await;
+            let response = self.ask(address, &Request::PushPull(Box::new(ours))).await;
             let theirs = match response.map_err(|source| JoinError::Exchange { address, source })? {
                 Response::State(theirs) => theirs,
                 Response::Refused(reason) if reason.starts_with(DUPLICATE) => {

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use super::handle::Gossip;
 use super::keyring::{KeyError, Keyring};
-use super::push_pull::{self, KeyOperation, Request, Response};
+use super::member_list::Member;
+use super::push_pull::{KeyOperation, Request, Response};
 
 /// The keyrings of all members after an operation.
 #[derive(Debug, Default)]
@@ -17,33 +18,44 @@ pub struct KeyReport {
     pub primary: BTreeMap<String, usize>,
     /// The number of members that were asked.
     pub members: usize,
+    /// The same for the servers alone, which Consul's clients know as the WAN pool. `None` if only this node was asked.
+    pub servers: Option<Box<KeyReport>>,
 }
 
 impl Gossip {
     /// Applies an operation to the keyring of this node, then, unless `local_only`, to those of all members that are up.
     pub async fn keys(&self, operation: KeyOperation, key: &str, local_only: bool) -> KeyReport {
-        let mut report = KeyReport { members: 1, ..KeyReport::default() };
-        report.add(&self.name, apply(&self.keyring, operation, key));
+        let mut report = KeyReport::default();
+        let own = apply(&self.keyring, operation, key);
         if local_only {
+            report.add(&self.name, own);
             return report;
         }
         let members = self.members();
-        let others =
-            members.iter().filter(|member| member.is_up() && !member.info.name.eq_ignore_ascii_case(&self.name));
+        let mut servers = KeyReport::default();
+        let is_own = |member: &&Member| member.info.name.eq_ignore_ascii_case(&self.name);
+        if members.iter().find(is_own).is_some_and(|member| member.info.is_server()) {
+            servers.add(&self.name, own.clone());
+        }
+        report.add(&self.name, own);
+        let others = members.iter().filter(|member| member.is_up() && !is_own(member));
         let requests = others.map(|member| async move {
             let request = Request::Keys { operation, key: key.to_owned() };
-            let result = match push_pull::send(&self.keyring, &self.statements, member.info.gossip, &request).await {
+            let result = match self.ask(member.info.gossip, &request).await {
                 Ok(Response::Keys(keys)) => Ok(keys),
                 Ok(Response::Refused(reason)) => Err(reason),
                 Ok(Response::State(_)) => Err("unexpected type of response".to_owned()),
                 Err(error) => Err(error.to_string()),
             };
-            (member.info.name.clone(), result)
+            (member, result)
         });
-        for (name, result) in futures_util::future::join_all(requests).await {
-            report.members += 1;
-            report.add(&name, result);
+        for (member, result) in futures_util::future::join_all(requests).await {
+            if member.info.is_server() {
+                servers.add(&member.info.name, result.clone());
+            }
+            report.add(&member.info.name, result);
         }
+        report.servers = Some(Box::new(servers));
         report
     }
 }
@@ -51,6 +63,7 @@ impl Gossip {
 impl KeyReport {
     /// Adds the result of one member: its keys, the primary one first.
     fn add(&mut self, member: &str, result: Result<Vec<String>, String>) {
+        self.members += 1;
         match result {
             Err(reason) => {
                 self.failures.insert(member.to_owned(), reason);

@@ -4,14 +4,12 @@
 //! a new member only a few members per packet; the exchange gives both sides the whole list at once.
 
 use std::io;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
 use super::broadcast::TimedBroadcast;
 use super::keyring::Keyring;
@@ -82,14 +80,14 @@ pub(super) enum Response {
 }
 
 /// Sends a request to a member.
-pub(super) async fn send(
+pub(super) async fn send<S: AsyncRead + AsyncWrite + Unpin>(
     keyring: &Keyring,
     statements: &Statements,
-    to: SocketAddr,
+    connecting: impl Future<Output = io::Result<S>>,
     request: &Request,
 ) -> io::Result<Response> {
     let exchange = async {
-        let mut stream = TcpStream::connect(to).await?;
+        let mut stream = connecting.await?;
         write(keyring, statements, &mut stream, request).await?;
         read(keyring, statements, &mut stream).await.map_err(|error| match error.kind() {
             io::ErrorKind::UnexpectedEof => io::Error::new(error.kind(), NO_ANSWER),
@@ -103,7 +101,7 @@ pub(super) async fn send(
 pub(super) async fn serve<F: Future<Output = Response>>(
     keyring: &Arc<Keyring>,
     statements: &Statements,
-    mut stream: TcpStream,
+    mut stream: impl AsyncRead + AsyncWrite + Unpin,
     answer: impl FnOnce(Request) -> F,
 ) -> io::Result<()> {
     let exchange = async {
@@ -125,7 +123,7 @@ async fn within_limit<T>(exchange: impl Future<Output = io::Result<T>>) -> io::R
 async fn write(
     keyring: &Keyring,
     statements: &Statements,
-    stream: &mut TcpStream,
+    stream: &mut (impl AsyncWrite + Unpin),
     message: &impl Serialize,
 ) -> io::Result<()> {
     let mut plain = postcard::to_extend(message, vec![FORMAT]).map_err(io::Error::other)?;
@@ -140,7 +138,7 @@ async fn write(
 async fn read<T: DeserializeOwned>(
     keyring: &Keyring,
     statements: &Statements,
-    stream: &mut TcpStream,
+    stream: &mut (impl AsyncRead + Unpin),
 ) -> io::Result<T> {
     let invalid = |text: &str| io::Error::new(io::ErrorKind::InvalidData, text.to_owned());
     let length = stream.read_u32().await? as usize;

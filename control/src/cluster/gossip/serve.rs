@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, oneshot};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
@@ -14,6 +13,7 @@ use super::member_info::MemberInfo;
 use super::member_list::Member;
 use super::push_pull::{self, DUPLICATE, Request, Response};
 use super::task::TaskRequest;
+use crate::cluster::sockets::Listener;
 
 /// The most connections at a time; further ones wait.
 const CONNECTIONS_MAX: usize = 64;
@@ -23,7 +23,7 @@ const ACCEPT_RETRY: Duration = Duration::from_millis(50);
 const HOLDER_RESPONSE_MAX: Duration = Duration::from_secs(1);
 
 /// Runs until stopped.
-pub(super) async fn run(gossip: Gossip, listener: TcpListener, stop: CancellationToken) {
+pub(super) async fn run(gossip: Gossip, listener: Box<dyn Listener>, stop: CancellationToken) {
     let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     loop {
         let accepted = tokio::select! {
@@ -67,7 +67,7 @@ async fn identity_holder(gossip: &Gossip, node: &MemberInfo) -> Option<MemberInf
     }
     // Another member may have the address by now, so the response must come from the holder.
     let request = Request::PushPull(Box::new(gossip.cluster_state().await.ok()?));
-    let response = push_pull::send(&gossip.keyring, &gossip.statements, holder.gossip, &request);
+    let response = gossip.ask(holder.gossip, &request);
     let Response::State(state) = tokio::time::timeout(HOLDER_RESPONSE_MAX, response).await.ok()?.ok()? else {
         return None;
     };

@@ -42,10 +42,11 @@ impl Gossip {
             coordinate,
             keyring: keyring.clone(),
             statements: statements.clone(),
+            dialer: sockets.dialer,
             name: local.name.as_str().into(),
             port: local.gossip.port(),
         };
-        let task = GossipTask::new(local, Arc::new(sockets.udp), keyring, statements, outputs, options);
+        let task = GossipTask::new(local, sockets.udp, keyring, statements, outputs, options);
         tokio::spawn(task.run(received, stop.clone()));
         tokio::spawn(serve::run(gossip.clone(), sockets.tcp, stop.clone()));
         tokio::spawn(rejoin::run(gossip.clone(), stop));

@@ -10,7 +10,6 @@ use std::time::{Duration, Instant as StdInstant};
 
 use callboard_proto::coordinate::Coordinate;
 use foca::{AccumulatingRuntime, Foca, Member as FocaMember, OwnedNotification, PostcardCodec, Timer};
-use tokio::net::UdpSocket;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
@@ -25,6 +24,7 @@ use super::member_list::{MemberList, MemberRow, MemberStatus};
 use super::options::GossipOptions;
 use super::push_pull::ClusterState;
 use super::statement::Statements;
+use crate::cluster::sockets::Datagrams;
 
 /// The first byte of a datagram: which part of this module it is for.
 const FOCA: u8 = 1;
@@ -69,7 +69,7 @@ pub(super) struct GossipTask {
     timers: BTreeMap<(Instant, u64), Timer<MemberInfo>>,
     /// The number of timers so far, which orders those that are due at the same time.
     scheduled: u64,
-    socket: Arc<UdpSocket>,
+    socket: Arc<dyn Datagrams>,
     keyring: Arc<Keyring>,
     statements: Statements,
     /// The members to which the statement of this node is to be sent.
@@ -94,7 +94,7 @@ pub(super) struct GossipTask {
 impl GossipTask {
     pub(super) fn new(
         local: MemberInfo,
-        socket: Arc<UdpSocket>,
+        socket: Arc<dyn Datagrams>,
         keyring: Arc<Keyring>,
         statements: Statements,
         outputs: TaskOutputs,
@@ -135,7 +135,9 @@ impl GossipTask {
         probing.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let socket = self.socket.clone();
         loop {
-            let due = self.timers.first_key_value().map(|((at, _), _)| *at);
+            // A node that knows no other has nothing to probe or to send; its timers fire when one appears.
+            let has_others = self.members.len() > 1 || self.foca.num_members() > 0;
+            let due = self.timers.first_key_value().map(|((at, _), _)| *at).filter(|_| has_others);
             tokio::select! {
                 () = stop.cancelled() => return,
                 received = socket.recv_from(&mut datagram) => match received {
@@ -152,7 +154,7 @@ impl GossipTask {
                     Some(request) => self.handle(request),
                     None => return,
                 },
-                _ = probing.tick() => {
+                _ = probing.tick(), if has_others => {
                     self.probe_member();
                     // Datagrams get lost, so the statement is repeated.
                     let others: Vec<SocketAddr> = self.foca.iter_members().map(|member| member.id().gossip).collect();

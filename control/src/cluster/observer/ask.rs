@@ -47,7 +47,7 @@ impl Cluster {
 
     /// The addresses of the servers that are up, or of all known ones before gossip has found any. Without the leader, which
     /// has other work, if there are others to choose from.
-    pub(super) fn servers_up(&self) -> Vec<SocketAddr> {
+    pub(in crate::cluster) fn servers_up(&self) -> Vec<SocketAddr> {
         let members = self.members();
         let up = members.iter().filter(|member| Member::is_up(member) && member.info.is_server());
         let mut up: Vec<SocketAddr> = up.map(|member| member.info.rpc).collect();

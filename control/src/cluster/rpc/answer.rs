@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::{Buf as _, Bytes, BytesMut};
 use callboard_consensus::{Raft, Rpc};
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
-use http_body_util::{BodyExt as _, Full, LengthLimitError, Limited};
+use http_body_util::{BodyExt as _, Either, Full, LengthLimitError, Limited};
 use hyper::body::Incoming;
 
 use super::caller::{Caller, Role};
@@ -37,16 +37,25 @@ const HTTP: &str = "/internal/http/";
 
 type Answer = Result<Vec<u8>, (StatusCode, String)>;
 
+/// The beginning of the paths of xDS streams.
+const XDS: &str = "/envoy.service.discovery.v3.";
+
+/// A response: whole, or a stream.
+pub(super) type Body = Either<Full<Bytes>, tonic::body::Body>;
+
 /// Answers a request. A refusal is logged.
 pub(super) async fn handle(
     cluster: &Cluster,
     caller: &Caller,
     refusals: &Refusals,
     request: Request<Incoming>,
-) -> Response<Full<Bytes>> {
+) -> Response<Body> {
     let path = request.uri().path().to_owned();
     if path.starts_with(HTTP) {
-        return answer_http(cluster, caller, request).await;
+        return answer_http(cluster, caller, request).await.map(Either::Left);
+    }
+    if let Some(streams) = cluster.shared.stream_handler.get().filter(|_| path.starts_with(XDS)) {
+        return streams(request).await.map(Either::Right);
     }
     let (status, body) = match answer(cluster, caller, request).await {
         Ok(body) => (StatusCode::OK, body),
@@ -57,7 +66,7 @@ pub(super) async fn handle(
             (status, text.into_bytes())
         }
     };
-    let mut response = Response::new(Full::new(Bytes::from(body)));
+    let mut response = Response::new(Either::Left(Full::new(Bytes::from(body))));
     *response.status_mut() = status;
     response
 }
@@ -139,7 +148,7 @@ async fn answer(cluster: &Cluster, caller: &Caller, request: Request<Incoming>) 
                     .map_err(|error| RequestError::from(&error)),
             ))
         }
-        "/internal/errand" => {
+        "/internal/errand" | "/internal/presence" => {
             let request: LeaderRequest = decode(&body).map_err(malformed)?;
             if caller.role == Role::Agent && !cluster.is_for_agents(&request) {
                 return Err(servers_only("this request"));

@@ -22,17 +22,17 @@ use http_body_util::{BodyExt, Full, Limited, StreamBody};
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper_util::rt::TokioIo;
 use parking_lot::{Mutex, RwLock};
-use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tracing::debug;
 
 use super::connections::Connections;
 use super::refusals::Refusals;
-use super::tls::{RpcTls, Stream, connect};
+use super::tls::{RpcTls, connect};
 use super::wire::{AGENT, NO_QUORUM, PARTIES, Parties, TOKEN};
 use crate::acl::Secret;
 use crate::cluster::gossip::Gossip;
+use crate::cluster::sockets::{Dialer, Stream};
 
 /// How long connecting may take, TLS included.
 const CONNECT_MAX: Duration = Duration::from_secs(1);
@@ -121,6 +121,7 @@ impl PeerAddresses {
 pub(in crate::cluster) struct RpcClient {
     pub(in crate::cluster) addresses: PeerAddresses,
     idle: Arc<Mutex<Idle>>,
+    dialer: Arc<dyn Dialer>,
     tls: Option<RpcTls>,
     /// The connections of a client agent that carry many requests at a time.
     pub(super) multiplexed: Connections,
@@ -134,9 +135,10 @@ pub(in crate::cluster) struct RpcClient {
 }
 
 impl RpcClient {
-    pub(in crate::cluster) fn new(addresses: PeerAddresses, tls: Option<RpcTls>) -> RpcClient {
+    pub(in crate::cluster) fn new(dialer: Arc<dyn Dialer>, tls: Option<RpcTls>) -> RpcClient {
         RpcClient {
-            addresses,
+            addresses: PeerAddresses::default(),
+            dialer,
             idle: Arc::default(),
             tls,
             multiplexed: Connections::default(),
@@ -284,7 +286,7 @@ impl RpcClient {
     }
 
     /// Opens a connection.
-    pub(super) async fn stream(
+    pub(in crate::cluster) async fn stream(
         &self,
         to: SocketAddr,
         lane: Lane,
@@ -293,8 +295,7 @@ impl RpcClient {
         let not_sent = |reason: String| RpcError::NotSent { to, reason };
         let deadline = deadline.min(Instant::now() + CONNECT_MAX);
         let connecting = async {
-            let stream = TcpStream::connect(to).await?;
-            stream.set_nodelay(true)?;
+            let stream = self.dialer.connect(to).await?;
             connect(self.tls.as_ref(), stream, lane.is_to_agent()).await
         };
         match tokio::time::timeout_at(deadline, connecting).await {

@@ -11,7 +11,6 @@ use std::time::Duration;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
-use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
@@ -22,6 +21,7 @@ use super::refusals::Refusals;
 use super::tls::{RpcTls, accept};
 use crate::client_connections::ClientConnections;
 use crate::cluster::handle::Cluster;
+use crate::cluster::sockets::{Listener, Stream};
 
 /// The most connections at a time; further ones wait.
 const CONNECTIONS_MAX: usize = 4096;
@@ -41,7 +41,7 @@ struct Service {
 /// Serves until stopped. An address may have `per_address` connections; further ones are closed.
 pub(in crate::cluster) async fn serve(
     cluster: Cluster,
-    listener: TcpListener,
+    listener: Box<dyn Listener>,
     tls: Option<RpcTls>,
     per_address: usize,
     stop: CancellationToken,
@@ -82,10 +82,7 @@ pub(in crate::cluster) async fn serve(
     }
 }
 
-async fn connection(service: &Arc<Service>, stream: TcpStream, from: SocketAddr) {
-    if let Err(error) = stream.set_nodelay(true) {
-        debug!(error = &error as &dyn std::error::Error, "setting TCP_NODELAY failed");
-    }
+async fn connection(service: &Arc<Service>, stream: Box<dyn Stream>, from: SocketAddr) {
     let (stream, role) = match accept(service.tls.as_ref(), stream).await {
         Ok(accepted) => accepted,
         // The caller hung up without a word, as port scans and health checks of load balancers do.

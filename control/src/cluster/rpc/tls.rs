@@ -8,11 +8,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rustls::pki_types::ServerName;
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use super::caller::Role;
+use crate::cluster::sockets::Stream;
 use crate::tls::Tls;
 
 /// How long the handshake of an accepted connection may take.
@@ -24,11 +23,6 @@ pub struct RpcTls {
     tls: Arc<Tls>,
     name: ServerName<'static>,
 }
-
-/// A connection, with or without TLS.
-pub(super) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
-
-impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 
 impl RpcTls {
     /// TLS with these certificates; `name` is checked where host names are verified.
@@ -42,8 +36,8 @@ impl RpcTls {
 }
 
 /// The server side of a handshake, if TLS is enabled, and what the caller may ask for.
-pub(super) async fn accept(tls: Option<&RpcTls>, stream: TcpStream) -> io::Result<(Box<dyn Stream>, Role)> {
-    let Some(RpcTls { tls, name }) = tls else { return Ok((Box::new(stream), Role::Server)) };
+pub(super) async fn accept(tls: Option<&RpcTls>, stream: Box<dyn Stream>) -> io::Result<(Box<dyn Stream>, Role)> {
+    let Some(RpcTls { tls, name }) = tls else { return Ok((stream, Role::Server)) };
     let handshake = TlsAcceptor::from(tls.server_config()).accept(stream);
     let Ok(stream) = tokio::time::timeout(HANDSHAKE_MAX, handshake).await else {
         return Err(io::Error::new(io::ErrorKind::TimedOut, "timed out"));
@@ -58,8 +52,12 @@ pub(super) async fn accept(tls: Option<&RpcTls>, stream: TcpStream) -> io::Resul
 
 /// The client side of a handshake, if TLS is enabled. The caller limits the time. The certificate of a client agent has
 /// another name than those of servers.
-pub(super) async fn connect(tls: Option<&RpcTls>, stream: TcpStream, to_agent: bool) -> io::Result<Box<dyn Stream>> {
-    let Some(RpcTls { tls, name }) = tls else { return Ok(Box::new(stream)) };
+pub(super) async fn connect(
+    tls: Option<&RpcTls>,
+    stream: Box<dyn Stream>,
+    to_agent: bool,
+) -> io::Result<Box<dyn Stream>> {
+    let Some(RpcTls { tls, name }) = tls else { return Ok(stream) };
     let config = if to_agent { tls.config_for_agents() } else { tls.client_config() };
     Ok(Box::new(TlsConnector::from(config).connect(name.clone(), stream).await?))
 }

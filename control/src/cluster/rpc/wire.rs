@@ -11,7 +11,7 @@ use http::{HeaderName, HeaderValue};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::leader_memory::HeartbeatOutcome;
+use crate::cluster::leader_memory::{HeartbeatOutcome, PresenceId};
 use crate::cluster::server_info::Health;
 use crate::registry::{Refusal, TxnOp, TxnOutcome};
 
@@ -117,14 +117,28 @@ pub(in crate::cluster) enum LeaderRequest {
     RemoveMember { raft_id: u64, node: Option<(NodeName, String)> },
     /// Returns the health of each server.
     Health,
+    /// Restarts the TTL of a check that depends on a presence.
+    PresentHeartbeat { node: NodeName, id: CheckId, presence: PresenceId },
+    /// Reports that the connection of a presence has ended.
+    PresenceLost { presence: PresenceId },
 }
 
 impl LeaderRequest {
+    /// Where it is sent. A leader of an earlier release refuses an unknown path at once, but not an unknown request.
+    pub(in crate::cluster) fn path(&self) -> &'static str {
+        match self {
+            LeaderRequest::PresentHeartbeat { .. } | LeaderRequest::PresenceLost { .. } => "/internal/presence",
+            _ => "/internal/errand",
+        }
+    }
+
     /// Whether executing it twice has the effect of executing it once.
     pub(in crate::cluster) fn is_repeatable(&self) -> bool {
         match self {
             LeaderRequest::RenewSession { .. }
             | LeaderRequest::Heartbeat { .. }
+            | LeaderRequest::PresentHeartbeat { .. }
+            | LeaderRequest::PresenceLost { .. }
             | LeaderRequest::ChecksRegistered { .. }
             | LeaderRequest::RemoveMember { .. }
             | LeaderRequest::Health => true,

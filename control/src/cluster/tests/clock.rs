@@ -32,7 +32,7 @@ async fn start(name: &str, raft_id: u64, incarnation: u64, stop: &CancellationTo
     };
     let keyring = Arc::new(Keyring::open(KeyringOptions::default()).unwrap());
     let options = GossipOptions { failed_retention: Duration::from_secs(3600), coordinates: false };
-    let (started, _) = Gossip::start(local, GossipSockets { udp, tcp }, keyring, options, stop.clone());
+    let (started, _) = Gossip::start(local, GossipSockets::new(udp, tcp), keyring, options, stop.clone());
     (started, gossip)
 }
 

@@ -80,7 +80,7 @@ async fn an_entry_of_a_newer_release_stops_the_node_with_the_name_of_the_release
 #[tokio::test]
 async fn bytes_that_are_no_log_entry_are_refused_before_they_are_written() {
     let cluster = Cluster::start(ClusterOptions::alone().await).await.unwrap();
-    let client = RpcClient::new(Default::default(), None);
+    let client = RpcClient::new(std::sync::Arc::new(crate::cluster::sockets::TcpDialer), None);
     let address = cluster.local_member().rpc;
     let valid = log_entry::encode(&[set("a")]).unwrap();
     let cut = valid[..valid.len() - 1].to_vec();

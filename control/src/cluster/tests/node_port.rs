@@ -63,6 +63,11 @@ fn messages() -> Vec<Message> {
         ("/internal/write/1".to_owned(), entry.clone(), log_entry::of_release("9.1.0"), 200, true),
         ("/internal/propose".to_owned(), entry, log_entry::of_release("9.1.0"), 200, true),
         wire("/internal/barrier", encode(&ReadGuarantee::Lease), true),
+        wire(
+            "/internal/presence",
+            encode(&LeaderRequest::PresenceLost { presence: crate::cluster::PresenceId(1) }),
+            true,
+        ),
         wire("/internal/errand", encode(&LeaderRequest::Health), true),
         wire("/internal/errand", encode(&LeaderRequest::TransferLeadership { to: None }), false),
         wire("/internal/excerpt", encode(&ExcerptRequest::default()), true),

@@ -1,7 +1,8 @@
 //! What changed in the answer to one question, as lines that all its streams share.
 //!
 //! The first stream that wakes after a change compares the rows with those of the last line and encodes the difference.
-//! The others find the line. Rows are compared by version, so a change costs little even if the answer is long.
+//! The others find the line. Rows are compared by version, and only the changed ones if the question knows them, so a
+//! change costs little even if the answer is long.
 
 use std::collections::{HashMap, VecDeque};
 use std::hash::BuildHasherDefault;
@@ -119,8 +120,8 @@ impl Feed {
 impl Changes {
     /// Adds the line that leads to a state.
     fn advance(&mut self, age: AnswerAge, registry: &Registry, question: &dyn BlockingQuery, access: &Access) {
-        let follows = self.age.is_some_and(|before| before.restore_generation == age.restore_generation);
-        self.age = Some(age);
+        let before = self.age.replace(age).filter(|before| before.restore_generation == age.restore_generation);
+        let follows = before.is_some();
         self.whole = None;
         self.round += 1;
         if !follows {
@@ -129,7 +130,7 @@ impl Changes {
         let (rows, round) = (&mut self.rows, self.round);
         let (mut set, mut gone) = (Vec::new(), Vec::new());
         let mut name = Vec::new();
-        let has_rows = question.rows(registry, access, &mut |identity, version, encode| {
+        let mut compare = |identity: &[&str], version, encode: &dyn Fn() -> Option<Bytes>, is_partial: bool| {
             name.clear();
             serde_json::to_writer(&mut name, identity).expect("texts always encode");
             let identity = std::str::from_utf8(&name).expect("JSON is text");
@@ -141,14 +142,19 @@ impl Changes {
             }
             let body = encode();
             let row = Row { version, round, is_shown: body.is_some() };
-            let before = rows.insert(identity.into(), row);
+            // A row that left must not wait for a comparison of all rows, which may never come.
+            let before =
+                if is_partial && !row.is_shown { rows.remove(identity) } else { rows.insert(identity.into(), row) };
             match body {
                 Some(body) => set.push(body),
                 None if before.is_some_and(|before| before.is_shown) => gone.push(identity.to_owned()),
                 None => {}
             }
+        };
+        let is_partial = before.is_some_and(|before| {
+            question.rows_since(before.index, registry, access, &mut |id, version, row| compare(id, version, row, true))
         });
-        if !has_rows {
+        if !is_partial && !question.rows(registry, access, &mut |id, version, row| compare(id, version, row, false)) {
             let answer = whole_answer(question, registry, access);
             if !follows || answer != self.last {
                 self.last = answer;
@@ -158,12 +164,14 @@ impl Changes {
             }
             return;
         }
-        rows.retain(|identity, row| {
-            if row.round != round && row.is_shown {
-                gone.push(String::from(&**identity));
-            }
-            row.round == round
-        });
+        if !is_partial {
+            rows.retain(|identity, row| {
+                if row.round != round && row.is_shown {
+                    gone.push(String::from(&**identity));
+                }
+                row.round == round
+            });
+        }
         if !follows {
             let line = whole_line(age, &[&b"["[..], &set.join(&b","[..]), b"]"].concat());
             self.whole = Some(line.clone());

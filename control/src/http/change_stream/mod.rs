@@ -24,17 +24,18 @@ use super::reply::{Failure, Response};
 use super::request::Call;
 use super::response_body::{LineStream, ResponseBody};
 use crate::acl::Secret;
+use crate::registry::Topic;
 use crate::telemetry::GaugeGuard;
 use crate::watch::Subscription;
 
 /// The media type of a change stream.
 pub(super) const MEDIA_TYPE: &str = "application/x-ndjson";
 /// The longest time without a line.
-const SILENCE_MAX: Duration = Duration::from_secs(10);
+pub(super) const SILENCE_MAX: Duration = Duration::from_secs(10);
 /// The least time between two lines of one stream, so that a fast series of changes arrives as one.
 const GATHER: Duration = Duration::from_millis(10);
 /// A stream ends after this time and up to half as much again, so that servers that joined later get their share.
-const LIFE: Duration = Duration::from_secs(2 * 60 * 60);
+pub(super) const LIFE: Duration = Duration::from_secs(2 * 60 * 60);
 
 /// Whether an `Accept` header asks for a change stream.
 pub(super) fn is_accepted(header: &HeaderValue) -> bool {
@@ -45,7 +46,11 @@ pub(super) fn is_accepted(header: &HeaderValue) -> bool {
 /// Starts a stream. The route, its argument and the parameters name the question.
 pub(super) async fn open(call: &Call<'_>, options: &ReadOptions, question: StreamedQuery) -> Result<Response, Failure> {
     let api = call.api.shared()?;
-    let subscription = api.cluster.hub().subscribe(&question.topics());
+    let mut topics = question.topics();
+    if api.acl.is_enabled() {
+        topics.extend(Topic::PERMISSIONS);
+    }
+    let subscription = api.cluster.hub().subscribe(&topics);
     let view = api.cluster.query_within(options.consistency, options.max_stale).await?;
     question.permit(&call.access_in(&view.registry)?)?;
     let now = Instant::now();
@@ -115,7 +120,9 @@ impl Lines {
             }
             let silence_ends = (self.sent + SILENCE_MAX).min(self.end);
             tokio::select! {
-                () = self.subscription.changed() => tokio::time::sleep_until(self.sent + GATHER).await,
+                () = self.subscription.changed() => if self.sent.elapsed() < GATHER {
+                    tokio::time::sleep_until(self.sent + GATHER).await;
+                },
                 () = tokio::time::sleep_until(silence_ends) => {
                     if Instant::now() >= self.end {
                         return None;

@@ -86,9 +86,27 @@ impl ServiceHealth {
         registry: &'a Registry,
         access: &'a Access,
     ) -> impl Iterator<Item = (&'a Arc<Node>, &'a Arc<Instance>)> {
-        service_rows(registry, &self.name, self.connect)
-            .filter(|(node, instance)| can_read_instance(access, node, instance))
-            .filter(|(node, instance)| has_tags(instance, &self.tags) && has_meta(node, &self.options.node_meta))
+        service_rows(registry, &self.name, self.connect).filter(|(node, instance)| self.selects(access, node, instance))
+    }
+
+    fn selects(&self, access: &Access, node: &Node, instance: &Instance) -> bool {
+        can_read_instance(access, node, instance)
+            && has_tags(instance, &self.tags)
+            && has_meta(node, &self.options.node_meta)
+    }
+
+    /// Merged settings and the order by distance can change without the rows.
+    fn has_rows(&self) -> bool {
+        self.central != CentralConfig::Merged && self.options.near.is_none()
+    }
+
+    fn visit(&self, registry: &Registry, node: &Arc<Node>, instance: &Arc<Instance>, see: &mut SeeRow<'_>) {
+        let checks = checks(registry, node, instance).map(|check| check.modified.0);
+        let slot = self.slot(registry, node, instance).map_or(0, |slot| u64::from(slot) + 1);
+        let version = version([node.modified.0, instance.modified.0, slot].into_iter().chain(checks));
+        see(&[node.name.as_str(), instance.id.as_str()], version, &|| {
+            self.show(registry, node, instance, |_| {}).map(|entry| encode(&entry, false))
+        });
     }
 
     fn slot(&self, registry: &Registry, node: &Node, instance: &Instance) -> Option<u32> {
@@ -146,17 +164,24 @@ impl BlockingQuery for ServiceHealth {
     }
 
     fn rows(&self, registry: &Registry, access: &Access, see: &mut SeeRow<'_>) -> bool {
-        // Merged settings and the order by distance can change without the rows.
-        if self.central == CentralConfig::Merged || self.options.near.is_some() {
-            return false;
+        if self.has_rows() {
+            self.selected(registry, access).for_each(|(node, instance)| self.visit(registry, node, instance, see));
         }
-        for (node, instance) in self.selected(registry, access) {
-            let checks = checks(registry, node, instance).map(|check| check.modified.0);
-            let slot = self.slot(registry, node, instance).map_or(0, |slot| u64::from(slot) + 1);
-            let version = version([node.modified.0, instance.modified.0, slot].into_iter().chain(checks));
-            see(&[node.name.as_str(), instance.id.as_str()], version, &|| {
-                self.show(registry, node, instance, |_| {}).map(|entry| encode(&entry, false))
-            });
+        self.has_rows()
+    }
+
+    fn rows_since(&self, index: Index, registry: &Registry, access: &Access, see: &mut SeeRow<'_>) -> bool {
+        let service = registry.service_row(&self.name).filter(|_| self.has_rows() && !self.connect);
+        let Some(changed) = service.and_then(|service| service.changed_since(index)) else { return false };
+        for (name, id) in changed {
+            // The node may be back with its name in other letters, and the instance as one of another service.
+            let node = registry.node(name).filter(|node| node.name == *name);
+            let instance =
+                registry.instance(name, id.as_str()).filter(|row| row.service.folded() == self.name.folded());
+            match node.zip(instance).filter(|(node, instance)| self.selects(access, node, instance)) {
+                Some((node, instance)) => self.visit(registry, node, instance, see),
+                None => see(&[name.as_str(), id.as_str()], 0, &|| None),
+            }
         }
         true
     }

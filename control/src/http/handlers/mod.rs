@@ -3,6 +3,7 @@
 pub(crate) mod acl;
 pub(crate) mod agent;
 pub(crate) mod catalog;
+pub(crate) mod changes;
 pub(crate) mod config_entry;
 pub(crate) mod connect;
 pub(crate) mod coordinate;
@@ -12,8 +13,10 @@ pub(crate) mod health;
 pub(crate) mod kv;
 pub(crate) mod operator;
 pub(crate) mod query;
+pub(crate) mod resolve;
 pub(crate) mod session;
 pub(crate) mod snapshot;
 pub(crate) mod status;
+pub(crate) mod traffic;
 pub(crate) mod txn;
 pub(crate) mod ui;

@@ -253,7 +253,7 @@ async fn execute(call: &Call<'_>, options: &ReadOptions, query: &str) -> Result<
     let mut response = json(&result, call.pretty());
     stamp(&mut response, Index(1), &view, options);
     if options.cached {
-        stamp_cache(&mut response);
+        stamp_cache(&mut response, call);
     }
     if access.left_out() {
         reply::mark_filtered(&mut response);

@@ -9,6 +9,8 @@ use callboard_proto::api::session::{Session, SessionCreated, SessionRequest};
 use callboard_proto::session::SessionRow;
 use callboard_proto::text::Text;
 use callboard_proto::{Index, NodeName};
+use schemars::JsonSchema;
+use serde::Serialize;
 
 use crate::acl::Access;
 use crate::http::blocking_query::read;
@@ -45,23 +47,36 @@ pub(crate) const ROUTES: &[Route] = &[
         path: "/v1/session/info/",
         operations: &[get("Read a session", |call| Box::pin(info(call)))
             .of("session")
-            .with(&[READ])
-            .returns(schema_of::<Vec<Session>>())],
+            .with(&[READ, LOCKS])
+            .returns(schema_of::<Vec<SessionShown>>())],
     },
     Route {
         path: "/v1/session/node/",
         operations: &[get("List the sessions of a node", |call| Box::pin(node(call)))
             .of("node")
-            .with(&[READ])
-            .returns(schema_of::<Vec<Session>>())],
+            .with(&[READ, LOCKS])
+            .returns(schema_of::<Vec<SessionShown>>())],
     },
     Route {
         path: "/v1/session/list",
         operations: &[get("List sessions", |call| Box::pin(list(call)))
-            .with(&[READ])
-            .returns(schema_of::<Vec<Session>>())],
+            .with(&[READ, LOCKS])
+            .returns(schema_of::<Vec<SessionShown>>())],
     },
 ];
+
+const LOCKS: &[Parameter] =
+    &[parameter("locks", "Callboard: include the keys that each session has locked", Value::Flag)];
+
+/// A session, with the keys that it has locked if the request asks for them.
+#[derive(Serialize, JsonSchema)]
+struct SessionShown {
+    #[serde(flatten)]
+    session: Session,
+    /// The locked keys that the caller may read.
+    #[serde(rename = "LockedKeys", skip_serializing_if = "Option::is_none")]
+    locked_keys: Option<Vec<Text>>,
+}
 
 async fn create(call: &mut Call<'_>) -> Result<Response, Failure> {
     call.check_datacenter(call.params.get("dc").unwrap_or(""))?;
@@ -119,6 +134,7 @@ fn session_id(call: &Call<'_>) -> Result<Text, Failure> {
 #[derive(Clone)]
 struct Sessions {
     which: Which,
+    locks: bool,
     pretty: bool,
 }
 
@@ -131,11 +147,13 @@ enum Which {
 
 impl BlockingQuery for Sessions {
     fn topics(&self) -> Vec<Topic> {
-        vec![Topic::Sessions]
+        let keys = self.locks.then(|| Topic::KeyPrefix(Text::default()));
+        [Topic::Sessions].into_iter().chain(keys).collect()
     }
 
     fn index(&self, registry: &Registry) -> Index {
-        registry.sessions_index()
+        let locks = if self.locks { registry.kv_index() } else { Index::ZERO };
+        registry.sessions_index().max(locks)
     }
 
     fn is_absent(&self, registry: &Registry) -> bool {
@@ -147,10 +165,17 @@ impl BlockingQuery for Sessions {
     }
 
     fn answer(&self, registry: &Registry, access: &Access) -> Answer {
-        let show = |session: &Arc<SessionRow>| {
-            access.allows(Resource::Session, session.node.as_str(), Level::Read).then(|| Session::of(session))
+        let locked = |session: &SessionRow| {
+            let keys = registry.locked_by(&session.id);
+            keys.filter(|key| access.allows(Resource::Key, key, Level::Read)).cloned().collect()
         };
-        let sessions: Vec<Session> = match &self.which {
+        let show = |session: &Arc<SessionRow>| {
+            access.allows(Resource::Session, session.node.as_str(), Level::Read).then(|| SessionShown {
+                session: Session::of(session),
+                locked_keys: self.locks.then(|| locked(session)),
+            })
+        };
+        let sessions: Vec<SessionShown> = match &self.which {
             Which::All => registry.sessions().filter_map(show).collect(),
             Which::On(node) => registry.sessions_on(node).filter_map(show).collect(),
             Which::One(id) => registry.session(id).and_then(show).into_iter().collect(),
@@ -160,7 +185,7 @@ impl BlockingQuery for Sessions {
 }
 
 async fn sessions(call: &Call<'_>, options: &ReadOptions, which: Which) -> Result<Response, Failure> {
-    read(call, options, &Sessions { which, pretty: call.pretty() }).await
+    read(call, options, &Sessions { which, locks: call.params.has("locks"), pretty: call.pretty() }).await
 }
 
 async fn list(call: &Call<'_>) -> Result<Response, Failure> {

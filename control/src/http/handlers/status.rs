@@ -29,12 +29,18 @@ pub(crate) const ROUTES: &[Route] = &[
     },
     Route {
         path: "/ui/",
-        operations: &[get("The web console", |call| {
-            ready(Ok(crate::console::page(call.rest).map(ResponseBody::Whole)))
-        })
-        .returns(Body::Free("an HTML page or one of its files"))],
+        operations: &[
+            get("The web console", |call| ready(console(call))).returns(Body::Free("an HTML page or one of its files"))
+        ],
     },
 ];
+
+fn console(call: &Call<'_>) -> Result<Response, Failure> {
+    if !call.api.identity.console {
+        return Err(Failure::NotFound("The web console is disabled; ui_config.enabled=true enables it".to_owned()));
+    }
+    Ok(crate::console::respond(call.rest).map(ResponseBody::Whole))
+}
 
 fn leader(call: &Call<'_>) -> Result<Response, Failure> {
     call.check_datacenter(call.params.get("dc").unwrap_or(""))?;
@@ -48,6 +54,7 @@ fn peers(call: &Call<'_>) -> Result<Response, Failure> {
 
 pub(crate) fn metrics(call: &Call<'_>) -> Result<Response, Failure> {
     call.permit(Resource::Agent, call.api.identity.node_name.as_str(), Level::Read)?;
+    call.api.telemetry.set_presences(call.api.checks.presences());
     let body = call.api.telemetry.render(&call.api.cluster);
     let mut response = reply::text(http::StatusCode::OK, body);
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8"));

@@ -80,7 +80,7 @@ pub enum Refusal {
     )]
     TooManyRoots,
     /// The session does not exist.
-    #[error("invalid session {0:?}")]
+    #[error("{}", if .0.is_empty() { "missing session".to_owned() } else { format!("invalid session {:?}", .0) })]
     InvalidSession(Text),
     /// A write to access control was refused.
     #[error(transparent)]

@@ -1,5 +1,6 @@
 //! `/v1/acl/replication` and `/v1/internal/acl/authorize`: replication status, and permission checks for a token.
 
+use callboard_proto::acl::rows::ANONYMOUS;
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::acl::Authorization;
 use serde_json::json;
@@ -24,10 +25,17 @@ pub(crate) const ROUTES: &[Route] = &[
     Route {
         path: "/v1/internal/acl/authorize",
         operations: &[post("Check several permissions of the caller's token", |call| Box::pin(authorize(call)))
+            .with(&[WHOSE])
             .accepts(schema_of::<Vec<Authorization>>())
             .returns(schema_of::<Vec<Authorization>>())],
     },
 ];
+
+const WHOSE: &[Parameter] = &[parameter(
+    "accessor",
+    "Callboard: check the token with this accessor ID instead, which needs the permission acl:read",
+    Value::Text,
+)];
 
 const REPLICATION: &[Member] = &[
     ("Enabled", Kind::Bool),
@@ -57,7 +65,17 @@ async fn authorize(call: &mut Call<'_>) -> Result<Response, Failure> {
         let text = format!("{} permission checks given; at most {QUESTIONS_MAX} are accepted", questions.len());
         return Err(Failure::BadRequest(text));
     }
-    let access = call.access()?;
+    let access = match call.params.filled("accessor") {
+        None => call.access()?,
+        Some(accessor) => {
+            call.acl_permit(Level::Read)?;
+            let registry = call.api.cluster.registry();
+            if accessor != ANONYMOUS && registry.acl_token(accessor).is_none() {
+                return Err(Failure::NotFound(format!("Cannot find token {:?}", clip(accessor))));
+            }
+            call.api.acl.access_of(&registry, accessor)
+        }
+    };
     for question in &mut questions {
         let resource = Resource::from_word(&question.resource);
         let resource = resource.ok_or_else(|| Failure::BadRequest(unknown("Resource", &question.resource)))?;

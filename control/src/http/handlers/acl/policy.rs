@@ -85,7 +85,8 @@ fn listed(row: &PolicyRow) -> Policy {
 }
 
 /// The response for a missing policy.
-const MISSING: Missing = (StatusCode::FORBIDDEN, "ACL not found");
+// Clients look for the last three words.
+const MISSING: Missing = (StatusCode::NOT_FOUND, "Requested policy does not exist: ACL not found");
 
 async fn list(call: &Call<'_>) -> Result<Response, Failure> {
     let shown = |registry: &Registry| {
@@ -99,6 +100,7 @@ async fn list(call: &Call<'_>) -> Result<Response, Failure> {
 async fn by_id(call: &Call<'_>) -> Result<Response, Failure> {
     call.acl_enabled()?;
     let id: Text = call.argument("Missing policy ID")?.into();
+    uuid("policy ID", &id)?;
     row(call, AclTopic::Policies, |registry| registry.acl_policy(&id).map(|row| shown_policy(row)), MISSING).await
 }
 

@@ -12,6 +12,7 @@ use callboard_proto::definition::Figures;
 use callboard_proto::text::Text;
 use callboard_proto::{Check, CheckId, CheckStatus, Index, InstanceId};
 
+use super::presence::{self, PRESENCE};
 use crate::acl::of_check;
 use crate::check::{Heartbeat, HeartbeatError};
 use crate::http::reply::{Failure, Response, json};
@@ -51,7 +52,7 @@ pub(crate) const ROUTES: &[Route] = &[
             Box::pin(update_ttl(call, CheckStatus::Passing))
         })
         .of("id")
-        .with(&[SCOPE, NOTE])
+        .with(&[SCOPE, NOTE, PRESENCE])
         .accepts(Body::Empty)
         .returns(Body::Empty)],
     },
@@ -61,7 +62,7 @@ pub(crate) const ROUTES: &[Route] = &[
             Box::pin(update_ttl(call, CheckStatus::Warning))
         })
         .of("id")
-        .with(&[SCOPE, NOTE])
+        .with(&[SCOPE, NOTE, PRESENCE])
         .accepts(Body::Empty)
         .returns(Body::Empty)],
     },
@@ -71,7 +72,7 @@ pub(crate) const ROUTES: &[Route] = &[
             Box::pin(update_ttl(call, CheckStatus::Critical))
         })
         .of("id")
-        .with(&[SCOPE, NOTE])
+        .with(&[SCOPE, NOTE, PRESENCE])
         .accepts(Body::Empty)
         .returns(Body::Empty)],
     },
@@ -79,7 +80,7 @@ pub(crate) const ROUTES: &[Route] = &[
         path: "/v1/agent/check/update/",
         operations: &[put("Send a heartbeat for a TTL check with status and output", |call| Box::pin(update(call)))
             .of("id")
-            .with(&[SCOPE])
+            .with(&[SCOPE, PRESENCE])
             .accepts(schema_of::<CheckUpdate>())
             .returns(Body::Empty)],
     },
@@ -183,7 +184,8 @@ async fn deliver(
     figures: Option<Figures>,
 ) -> Result<Response, Failure> {
     let scope = call.scope()?;
-    let beat = Heartbeat { node: scope.node.name, id: check_id(call.rest)?, status, output, figures };
+    let presence = presence::named(call)?;
+    let beat = Heartbeat { node: scope.node.name, id: check_id(call.rest)?, status, output, figures, presence };
     call.permit_check(&beat.node, &beat.id)?;
     if scope.owner == Owner::Elsewhere || !call.api.local.has_check(&beat.id) {
         call.api.checks.heartbeat(beat).await?;

@@ -11,6 +11,7 @@ use http::{HeaderName, HeaderValue};
 use crate::connect::Leaf;
 use crate::http::handlers::connect::ca::{Shape, roots};
 use crate::http::handlers::connect::intention_input::rows;
+use crate::http::read_headers::stamp_cache;
 use crate::http::reply::{Failure, Response, json};
 use crate::http::request::{BODY_MAX, Call};
 use crate::http::route::{self, Route};
@@ -44,7 +45,6 @@ pub(crate) const ROUTES: &[Route] = &[
 const INDEX: HeaderName = HeaderName::from_static(meta::INDEX);
 const KNOWN_LEADER: HeaderName = HeaderName::from_static(meta::KNOWN_LEADER);
 const LAST_CONTACT: HeaderName = HeaderName::from_static(meta::LAST_CONTACT);
-const CACHE: HeaderName = HeaderName::from_static(meta::CACHE);
 
 async fn leaf(call: &mut Call<'_>) -> Result<Response, Failure> {
     let options = call.read_options()?;
@@ -65,7 +65,7 @@ async fn leaf(call: &mut Call<'_>) -> Result<Response, Failure> {
     headers.insert(INDEX, HeaderValue::from(leaf.index.on_wire().0));
     headers.insert(KNOWN_LEADER, HeaderValue::from_static(if view.known_leader { "true" } else { "false" }));
     headers.insert(LAST_CONTACT, HeaderValue::from(view.last_contact.as_millis() as u64));
-    headers.insert(CACHE, HeaderValue::from_static("MISS"));
+    stamp_cache(&mut response, call);
     Ok(response)
 }
 
@@ -92,7 +92,7 @@ async fn authorize(call: &mut Call<'_>) -> Result<Response, Failure> {
     let verdict = decide(intentions, &caller.service, &asked.target, default);
     let answer = AuthorizeAnswer { authorized: verdict.is_allowed(), reason: verdict.reason().into() };
     let mut response = json(&answer, call.pretty());
-    response.headers_mut().insert(CACHE, HeaderValue::from_static("MISS"));
+    stamp_cache(&mut response, call);
     Ok(response)
 }
 

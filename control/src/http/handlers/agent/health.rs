@@ -6,9 +6,11 @@ use callboard_proto::api::health::HealthCheck;
 use callboard_proto::check::AggregatedStatus;
 use callboard_proto::{CheckStatus, Instance, InstanceId, NodeName};
 use http::{HeaderName, HeaderValue, StatusCode};
+use serde::Serialize;
 
 use super::checks::shown;
 use super::instances::local;
+use super::services::Shown;
 use crate::http::reply::{self, Failure, Response, json};
 use crate::http::request::Call;
 use crate::http::route::{Route, get, ready};
@@ -32,24 +34,25 @@ pub(crate) const ROUTES: &[Route] = &[
     },
 ];
 
+/// [`AgentServiceHealth`] with the locality of the instance.
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Health {
+    aggregated_status: &'static str,
+    service: Option<Shown>,
+    checks: Option<Vec<HealthCheck>>,
+}
+
 /// The health of one instance, including its node's checks.
-fn health(
-    call: &Call<'_>,
-    registry: &Registry,
-    node: &NodeName,
-    instance: &Instance,
-) -> (AggregatedStatus, AgentServiceHealth) {
+fn health(call: &Call<'_>, registry: &Registry, node: &NodeName, instance: &Instance) -> (AggregatedStatus, Health) {
     let of_node = registry
         .checks_of(node, &InstanceId::none())
         .filter(|check| check.id.as_str() != callboard_proto::check::SERF_HEALTH);
     let checks: Vec<HealthCheck> =
         registry.checks_of(node, &instance.id).chain(of_node).map(|check| shown(call.api, check)).collect();
     let status = AggregatedStatus::of(checks.iter().map(|check| (check.id.as_str(), check.status)));
-    let service = AgentService::of(instance, call.api.datacenter());
-    (
-        status,
-        AgentServiceHealth { aggregated_status: status.as_str().into(), service: Some(service), checks: Some(checks) },
-    )
+    let service = Shown::of(AgentService::of(instance, call.api.datacenter()));
+    (status, Health { aggregated_status: status.as_str(), service: Some(service), checks: Some(checks) })
 }
 
 fn health_status(status: AggregatedStatus) -> StatusCode {
@@ -80,7 +83,7 @@ fn health_by_id(call: &Call<'_>) -> Result<Response, Failure> {
     let registry = call.api.local.view();
     let access = call.access_in(&registry)?;
     let Some(instance) = local(&registry, &scope.node.name).find(|instance| instance.id.as_str() == id) else {
-        let absent = AgentServiceHealth { aggregated_status: "critical".into(), service: None, checks: None };
+        let absent = Health { aggregated_status: "critical", service: None, checks: None };
         let reason = format!("ServiceId {id} not found");
         let body = if wants_text(call) {
             reply::text(StatusCode::NOT_FOUND, reason.clone())
@@ -112,7 +115,7 @@ fn health_by_name(call: &Call<'_>) -> Result<Response, Failure> {
     };
     let Some(worst) = found.iter().map(|(status, _)| *status).max_by_key(rank) else {
         let reason = format!("ServiceName {name} Not Found");
-        let nothing: [AgentServiceHealth; 0] = [];
+        let nothing: [Health; 0] = [];
         let body = if wants_text(call) {
             reply::text(StatusCode::NOT_FOUND, "critical")
         } else {

@@ -8,6 +8,7 @@ use callboard_proto::filter::shapes::Members;
 use serde_json::{Value, json};
 
 use crate::cluster::{Member, MemberInfo, MemberRole, MemberStatus};
+use crate::http::input::clip;
 use crate::http::reply::{Failure, Response};
 use crate::http::request::Call;
 use crate::http::route::{Route, get, put, ready};
@@ -65,6 +66,7 @@ fn shown(api: &Api, info: &MemberInfo, status: MemberStatus) -> Value {
     match info.role {
         MemberRole::Client => tags["role"] = json!("node"),
         MemberRole::Server { bootstrap, expect } => {
+            let is_own = info.raft_id == api.cluster.node_id();
             let more = [
                 ("role", "consul".to_owned()),
                 ("port", info.rpc.port().to_string()),
@@ -73,8 +75,9 @@ fn shown(api: &Api, info: &MemberInfo, status: MemberStatus) -> Value {
                 ("acls", u8::from(api.acl.is_enabled()).to_string()),
                 ("ft_fs", "1".to_owned()),
                 ("ft_si", "1".to_owned()),
-                ("grpc_port", "-1".to_owned()),
-                ("grpc_tls_port", "-1".to_owned()),
+                // Other members do not tell their gRPC ports.
+                ("grpc_port", if is_own { api.identity.grpc_ports.0 } else { -1 }.to_string()),
+                ("grpc_tls_port", if is_own { api.identity.grpc_ports.1 } else { -1 }.to_string()),
             ];
             for (name, value) in more {
                 tags[name] = json!(value);
@@ -104,6 +107,10 @@ pub(crate) fn own(api: &Api) -> Value {
 }
 
 fn members(call: &Call<'_>) -> Result<Response, Failure> {
+    if let Some(segment) = call.params.filled("segment").filter(|segment| *segment != "_all") {
+        let text = format!("Invalid segment: {:?} - there is only the default network segment", clip(segment));
+        return Err(Failure::BadRequest(text));
+    }
     let access = call.access()?;
     let members = call.api.cluster.members();
     let wan = flag(call, "wan");

@@ -6,6 +6,7 @@ pub(crate) mod health;
 pub(crate) mod instances;
 pub(crate) mod maintenance;
 pub(crate) mod members;
+pub(crate) mod presence;
 pub(crate) mod process;
 pub(crate) mod self_info;
 pub(crate) mod services;

@@ -1,6 +1,7 @@
 //! `/v1/agent/self`: the settings, statistics and cluster membership of this node.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::check::CheckOwner;
@@ -14,6 +15,9 @@ use crate::http::request::Call;
 use crate::http::route::{Route, get, ready};
 use crate::http::route_schema::*;
 use crate::identity::VERSION;
+
+/// The versions of Envoy that this node's resources are tested with.
+const ENVOY_VERSIONS: [&str; 1] = ["1.40.0"];
 
 pub(crate) const ROUTES: &[Route] = &[Route {
     path: "/v1/agent/self",
@@ -43,6 +47,7 @@ fn agent_self(call: &Call<'_>) -> Result<Response, Failure> {
         "DNSPort": identity.dns_port, "ServerPort": identity.server_port, "SerfPortLAN": identity.serf_port,
         "SerfPortWAN": identity.serf_wan_port, "ACLsEnabled": acl, "ACLDefaultPolicy": api.acl.fallback().as_str(),
         "DNSDomain": identity.domain,
+        "SerfAdvertiseAddrLAN": format!("tcp://{}", SocketAddr::new(identity.advertise, identity.serf_port)),
     });
     if let (Value::Object(debug), Value::Object(settings)) = (&mut debug, &**identity.settings.load()) {
         debug.extend(settings.clone());
@@ -84,7 +89,10 @@ fn agent_self(call: &Call<'_>) -> Result<Response, Failure> {
             "serf_wan": {"members": "1", "failed": "0", "left": "0"},
         },
         "Meta": meta,
-        "xDS": {"SupportedProxies": {}, "Port": -1, "Ports": {"Plaintext": -1, "TLS": -1}},
+        "xDS": {
+            "SupportedProxies": {"envoy": ENVOY_VERSIONS}, "Port": identity.grpc_ports.0,
+            "Ports": {"Plaintext": identity.grpc_ports.0, "TLS": identity.grpc_ports.1},
+        },
     });
     Ok(reply::json(&body, call.pretty()))
 }

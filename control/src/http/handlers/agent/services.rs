@@ -13,7 +13,9 @@ use callboard_proto::duration::GoDuration;
 use callboard_proto::text::Text;
 use callboard_proto::{CheckId, InstanceId};
 use http::{HeaderName, HeaderValue};
+use serde::Serialize;
 use tokio::time::Instant;
+use tracing::debug;
 
 use super::instances::{local, unknown_instance};
 use super::sidecar;
@@ -56,16 +58,43 @@ pub(crate) const ROUTES: &[Route] = &[
     },
 ];
 
+/// An instance with its locality, which is stored as metadata.
+#[derive(Serialize)]
+pub(super) struct Shown {
+    #[serde(flatten)]
+    service: AgentService,
+    #[serde(rename = "Locality", skip_serializing_if = "Option::is_none")]
+    locality: Option<Locality>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Locality {
+    region: Text,
+    zone: Text,
+}
+
+impl Shown {
+    pub(super) fn of(service: AgentService) -> Self {
+        let place = |key: &str| service.meta.get(key).cloned();
+        let (region, zone) = (place("region"), place("zone"));
+        let locality = (region.is_some() || zone.is_some())
+            .then(|| Locality { region: region.unwrap_or_default(), zone: zone.unwrap_or_default() });
+        Self { service, locality }
+    }
+}
+
 fn services(call: &Call<'_>) -> Result<Response, Failure> {
     let scope = call.scope()?;
     let options = ReadOptions::from_params(&call.params)?;
     let filter = filter::<AgentService>(&options)?;
     let registry = call.api.local.view();
     let access = call.access_in(&registry)?;
-    let services: std::collections::BTreeMap<&InstanceId, AgentService> = local(&registry, &scope.node.name)
+    let services: BTreeMap<&InstanceId, Shown> = local(&registry, &scope.node.name)
         .filter(|instance| access.allows(Resource::Service, instance.service.as_str(), Level::Read))
         .map(|instance| (&instance.id, AgentService::of(instance, call.api.datacenter())))
         .filter(|(_, service)| filter.matches(service))
+        .map(|(id, service)| (id, Shown::of(service)))
         .collect();
     let mut response = json(&services, call.pretty());
     if access.left_out() {
@@ -101,7 +130,7 @@ async fn service(call: &Call<'_>) -> Result<Response, Failure> {
             }
         }
         service.content_hash = hash.as_str().into();
-        let mut response = json(&service, call.pretty());
+        let mut response = json(&Shown::of(service), call.pretty());
         if let Ok(hash) = HeaderValue::from_str(&hash) {
             let name = HeaderName::from_static(callboard_proto::api::meta::CONTENT_HASH);
             response.headers_mut().insert(name, hash);
@@ -139,6 +168,9 @@ async fn register(call: &mut Call<'_>) -> Result<Response, Failure> {
         checks_replace: replace,
     };
     call.permit_own_registration(&mut registration)?;
+    if let Some(instance) = &registration.instance {
+        debug!(node = node.as_str(), instance = instance.id.as_str(), "registering an instance");
+    }
     if call.write_as(owner, Command::Register(Box::new(registration))).await? == Written::Registry {
         call.api.checks.registered(&node, beaten).await;
     }

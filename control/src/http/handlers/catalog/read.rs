@@ -75,7 +75,7 @@ pub(crate) const ROUTES: &[Route] = &[
 fn datacenters(call: &Call<'_>) -> Result<Response, Failure> {
     let mut response = json(&[call.api.datacenter()], call.pretty());
     if call.params.has("cached") {
-        stamp_cache(&mut response);
+        stamp_cache(&mut response, call);
     }
     Ok(response)
 }

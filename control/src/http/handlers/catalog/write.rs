@@ -40,6 +40,11 @@ async fn register(call: &mut Call<'_>) -> Result<Response, Failure> {
     call.check_datacenter(&request.datacenter)?;
     call.check_datacenter(call.params.get("dc").unwrap_or(""))?;
     let mut registration = registration(request)?;
+    // A node that does not exist is created all the same, which needs the permission to write it.
+    let is_new = || call.api.cluster.registry().node(&registration.node.name).is_none();
+    if registration.node_update == NodeUpdate::Skip && is_new() {
+        registration.node_update = NodeUpdate::Put;
+    }
     call.permit_own_registration(&mut registration)?;
     call.api.cluster.propose(Command::Register(Box::new(registration))).await?;
     Ok(json(&true, call.pretty()))
@@ -180,7 +185,9 @@ fn definition(value: Option<serde_json::Value>) -> Result<Definition, Failure> {
         ("h2ping", &request.h2ping),
     ];
     let kind = probes.iter().find(|(_, address)| !address.is_empty()).map_or("", |(kind, _)| kind);
-    let definition = match !kind.is_empty() && request.interval.0 > 0 {
+    // Consul stores a URL without a scheme, too, for monitors outside the cluster. The control nodes cannot run it.
+    let runs = request.http.is_empty() || request.http.contains("://");
+    let definition = match !kind.is_empty() && request.interval.0 > 0 && runs {
         true => Some(Box::new(request.definition()?)),
         false => None,
     };

@@ -6,7 +6,6 @@ use callboard_proto::Index;
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::decode::{Unknown, from_slice};
 use callboard_proto::api::discovery_chain::{ChainAnswer, ChainRequest};
-use callboard_proto::config_entry::EntryKind;
 use callboard_proto::config_entry::compile::Asked;
 use http::StatusCode;
 
@@ -19,7 +18,7 @@ use crate::http::request::{BODY_MAX, Call};
 use crate::http::route::Route;
 use crate::http::route_schema::*;
 use crate::http::{reply, route};
-use crate::registry::{Registry, Topic};
+use crate::registry::{CHAIN_KINDS, Registry, Topic};
 
 pub(crate) const ROUTES: &[Route] = &[Route {
     path: "/v1/discovery-chain/",
@@ -37,15 +36,6 @@ pub(crate) const ROUTES: &[Route] = &[Route {
 }];
 
 const COMPILE: &[Parameter] = &[parameter("compile-dc", "The datacenter to compile the chain for", Value::Text)];
-
-/// The config entries that a chain depends on.
-const KINDS: [EntryKind; 5] = [
-    EntryKind::ServiceDefaults,
-    EntryKind::ProxyDefaults,
-    EntryKind::ServiceRouter,
-    EntryKind::ServiceSplitter,
-    EntryKind::ServiceResolver,
-];
 
 async fn chain(call: &mut Call<'_>) -> Result<Response, Failure> {
     let options = call.read_options()?;
@@ -80,11 +70,11 @@ struct Chained {
 
 impl BlockingQuery for Chained {
     fn topics(&self) -> Vec<Topic> {
-        KINDS.into_iter().map(Topic::Config).chain([Topic::CaRoots]).collect()
+        CHAIN_KINDS.into_iter().map(Topic::Config).chain([Topic::CaRoots]).collect()
     }
 
     fn index(&self, registry: &Registry) -> Index {
-        KINDS.into_iter().map(|kind| registry.config_index(kind)).fold(registry.ca_index(), Ord::max)
+        CHAIN_KINDS.into_iter().map(|kind| registry.config_index(kind)).fold(registry.ca_index(), Ord::max)
     }
 
     fn is_cacheable(&self) -> bool {

@@ -169,16 +169,13 @@ pub(crate) async fn put_by_id(call: &mut Call<'_>) -> Result<Response, Failure> 
     let missing = || Failure::NotFound(format!("Intention not found: {id}"));
     let (destination, old) = holder(call, &id).await?.ok_or_else(missing)?;
     call.permit(Resource::Intention, &destination, Level::Write)?;
-    for (field, given, known) in
-        [("SourceName", &body.source_name, &old.name), ("DestinationName", &body.destination_name, &destination)]
-    {
-        if !given.is_empty() && !given.eq_ignore_ascii_case(known) {
-            let text = format!("{field} of an intention cannot be changed; delete it and create a new one");
-            return Err(Failure::BadRequest(text));
-        }
+    if !body.destination_name.is_empty() && !body.destination_name.eq_ignore_ascii_case(&destination) {
+        let text = "DestinationName of an intention cannot be changed; delete it and create a new one";
+        return Err(Failure::BadRequest(text.to_owned()));
     }
+    let source = if body.source_name.is_empty() { &old.name } else { &body.source_name };
     let created = old.legacy_create_time.clone().unwrap_or_default();
-    let new = with_id(&body, &old.name, &id, &created)?;
+    let new = with_id(&body, source, &id, &created)?;
     edit(call, &destination, &|sources| {
         let known = sources.iter_mut().find(|known| known.legacy_id == id).ok_or_else(missing)?;
         *known = new.clone();

@@ -163,6 +163,10 @@ async fn exact(call: &mut Call<'_>) -> Result<Response, Failure> {
 async fn by_id(call: &mut Call<'_>) -> Result<Response, Failure> {
     let options = call.read_options()?;
     let id = call.argument("Missing intention ID")?.to_owned();
+    if uuid::Uuid::try_parse(&id).is_err() {
+        let id: String = id.chars().take(64).collect();
+        return Err(Failure::BadRequest(format!("Invalid intention ID: {id:?} is not a UUID")));
+    }
     let missing = format!("Intention not found: {id}");
     one(call, &options, Which::Id(id), missing).await
 }

@@ -7,7 +7,7 @@ use callboard_proto::api::decode::{Unknown, from_slice};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::cluster::KeyOperation;
+use crate::cluster::{KeyOperation, KeyReport};
 use crate::http::reply::{self, Failure, Response};
 use crate::http::request::{BODY_MAX, Call};
 use crate::http::route::{Route, delete, get, post, put};
@@ -63,11 +63,15 @@ async fn list_keys(call: &Call<'_>) -> Result<Response, Failure> {
         let reason = report.failures.into_values().next().unwrap_or_default();
         return Err(Failure::Refused(format!("1/1 nodes reported failure: {reason}")));
     }
-    let body = json!([{
-        "WAN": false, "Datacenter": call.api.datacenter(), "Segment": "", "Messages": report.failures,
-        "Keys": report.keys, "PrimaryKeys": report.primary, "NumNodes": report.members,
-    }]);
-    Ok(reply::json(&body, call.pretty()))
+    let pool = |report: &KeyReport, wan: bool| {
+        json!({
+            "WAN": wan, "Datacenter": call.api.datacenter(), "Segment": "", "Messages": report.failures,
+            "Keys": report.keys, "PrimaryKeys": report.primary, "NumNodes": report.members,
+        })
+    };
+    let servers = report.servers.as_deref().map(|servers| pool(servers, true));
+    let pools: Vec<Value> = servers.into_iter().chain([pool(&report, false)]).collect();
+    Ok(reply::json(&pools, call.pretty()))
 }
 
 async fn change_key(call: &mut Call<'_>, operation: KeyOperation) -> Result<Response, Failure> {

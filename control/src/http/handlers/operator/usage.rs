@@ -36,7 +36,8 @@ const USED: &[Member] = &[
 ];
 
 /// Kinds of instances that are counted separately.
-const KINDS: [&str; 5] = ["connect-native", "connect-proxy", "ingress-gateway", "mesh-gateway", "terminating-gateway"];
+const KINDS: [&str; 6] =
+    ["api-gateway", "connect-native", "connect-proxy", "ingress-gateway", "mesh-gateway", "terminating-gateway"];
 
 /// The counts, and how they were read, which Consul repeats in the body.
 struct Usage<'a> {

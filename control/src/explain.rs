@@ -1,73 +1,127 @@
 //! Has the SDK follow the rules for one call, and says why it leaves instances out.
+//!
+//! The command `resolve` and the API share it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use callboard::balance::{Balancer, BalancerSettings, PickRequest};
+use callboard::balance::{Balancer, BalancerSettings, PickRequest, Policy, hash};
 use callboard::call::ResolvedRules;
 use callboard::catalog::Catalog;
 use callboard::endpoint::{Endpoint, Health};
-use callboard::route::{Algorithm, CallView, Chosen, Target};
+use callboard::route::{Algorithm, CallView, Chosen, Rules, Target};
 use callboard::watch::endpoint;
 use callboard_proto::CheckStatus;
 use callboard_proto::api::health::ServiceEntry;
 use callboard_proto::check::{AggregatedStatus, NODE_MAINTENANCE, SERVICE_MAINTENANCE};
+use callboard_proto::config_entry::{ConfigEntry, EntryKind, Route};
+use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::facts::Facts;
-use crate::cli::check_output::first_line;
-use crate::cli::error::Failure;
+/// The kinds of config entries that clients follow.
+pub const RULE_KINDS: [EntryKind; 4] =
+    [EntryKind::ServiceResolver, EntryKind::ServiceSplitter, EntryKind::ServiceRouter, EntryKind::ServiceDefaults];
 
-/// What happens with a call. Its JSON form is for scripts.
-#[derive(Debug, Serialize)]
-#[serde(rename_all = "PascalCase")]
-pub(super) struct Explanation {
-    pub(super) service: String,
-    /// The rules that apply, in order.
-    pub(super) steps: Vec<String>,
-    /// The instances of all services that the rules reach, those that are called first.
-    pub(super) instances: Vec<Instance>,
+/// Everything that decides about the calls of a service.
+#[derive(Debug)]
+pub struct Facts {
+    /// The rules; none if calls go to the service itself.
+    pub rules: Option<Rules>,
+    /// The conditions of the service's routes, see [`routes`].
+    pub routes: Vec<String>,
+    /// The instances of the service and of all services to which the rules lead.
+    pub instances: BTreeMap<String, Vec<ServiceEntry>>,
 }
 
-#[derive(Debug, Serialize)]
+/// Who calls, and how.
+#[derive(Debug)]
+pub struct Caller<'a> {
+    /// The call.
+    pub call: CallView<'a>,
+    /// The zone of the client.
+    pub zone: Option<&'a str>,
+    /// The key by which the application chooses the instance, if it does.
+    pub key: Option<&'a str>,
+}
+
+/// What happens with a call.
+#[derive(Debug, Serialize, JsonSchema)]
 #[serde(rename_all = "PascalCase")]
-pub(super) struct Instance {
-    pub(super) service: String,
+pub struct Explanation {
+    /// The called service.
+    pub service: String,
+    /// The rules that apply, in order.
+    pub steps: Vec<String>,
+    /// The instances of all services that the rules reach, those that are called first.
+    pub instances: Vec<Instance>,
+}
+
+/// An instance, and its part in the calls.
+#[derive(Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "PascalCase")]
+pub struct Instance {
+    /// Its service.
+    pub service: String,
     #[serde(rename = "ID")]
-    pub(super) id: String,
-    pub(super) node: String,
-    pub(super) address: String,
-    pub(super) zone: String,
-    pub(super) status: &'static str,
+    /// Its id.
+    pub id: String,
+    /// Its node.
+    pub node: String,
+    /// Its address with its port.
+    pub address: String,
+    /// Its zone, or empty.
+    pub zone: String,
+    /// The status of its checks together.
+    pub status: &'static str,
     /// The weight that counts in its status.
-    pub(super) weight: u32,
+    pub weight: u32,
     /// Its share of the calls, in 0..=1.
-    pub(super) share: f64,
+    pub share: f64,
     /// Why it is not called; or why it is, although it is critical.
     #[serde(skip_serializing_if = "String::is_empty")]
-    pub(super) reason: String,
+    pub reason: String,
+}
+
+/// The conditions of the routes as JSON, if an entry is the router of the service.
+#[must_use]
+pub fn routes(entry: &ConfigEntry, service: &str) -> Vec<String> {
+    let ConfigEntry::Router(router) = entry else { return Vec::new() };
+    if !router.name.eq_ignore_ascii_case(service) {
+        return Vec::new();
+    }
+    let condition = |route: &Route| {
+        let http = route.matches.as_ref().and_then(|matches| matches.http.as_ref());
+        http.and_then(|http| serde_json::to_string(http).ok()).unwrap_or_else(|| "every call".to_owned())
+    };
+    router.routes.iter().map(condition).collect()
+}
+
+/// The first line of a check's output that says something.
+#[must_use]
+pub fn first_line(output: &str) -> &str {
+    output.lines().map(str::trim).find(|line| !line.is_empty()).unwrap_or("no output yet")
 }
 
 /// Shares by service and identity.
 type Shares = BTreeMap<(String, String, String), f64>;
 
-/// Explains a call from a client in a zone.
+/// Explains a call.
 ///
 /// # Errors
 /// If the SDK cannot build the rules.
-pub(super) fn explain(
-    facts: Facts,
-    service: &str,
-    call: &CallView<'_>,
-    zone: Option<&str>,
-) -> Result<Explanation, Failure> {
-    let Facts { rules, routes, instances, .. } = facts;
+pub fn explain(facts: Facts, service: &str, caller: &Caller<'_>) -> Result<Explanation, callboard::Error> {
+    let Facts { rules, routes, instances } = facts;
+    let Caller { call, zone, key } = caller;
+    let key = key.map(|key| hash::key(key.as_bytes()));
     let catalog = Catalog::default();
     for (name, entries) in &instances {
         catalog.set(name, entries.iter().map(endpoint));
     }
     let mut settings = BalancerSettings::default();
     settings.zone = zone.filter(|zone| !zone.is_empty()).map(str::to_owned);
+    if key.is_some() {
+        settings.policy = Policy::DxHash;
+    }
     let mut steps = Vec::new();
     let mut shares = Shares::new();
     let mut reached: Vec<(String, Option<&Target>)> = Vec::new();
@@ -80,17 +134,21 @@ pub(super) fn explain(
     match &resolved {
         None => {
             steps.push(format!("no rules: calls go to the instances of {service}"));
-            add(&mut shares, service, &catalog.balancer(service, settings.clone()), 1.0);
+            let balancer = catalog.balancer(service, settings.clone());
+            match key {
+                None => add(&mut shares, service, &balancer, 1.0),
+                Some(key) => add_picked(&mut shares, service, &balancer, key, 1.0),
+            }
             reached.push((service.to_owned(), None));
         }
         Some(resolved) => {
-            let chosen = resolved.rules().choose(call, None, 0);
+            let chosen = resolved.rules().choose(call, key, 0);
             match routes.get(chosen.route) {
                 Some(route) => steps.push(format!("route {} of {} matches: {route}", chosen.route + 1, routes.len())),
                 None if routes.is_empty() => {}
                 None => steps.push(format!("none of {} routes matches: calls go to {service}", routes.len())),
             }
-            follow(resolved, &chosen, &mut steps, &mut shares, &mut reached);
+            follow(resolved, &chosen, key.is_some(), &mut steps, &mut shares, &mut reached);
             let parts = chosen.action.shares().flat_map(|(target, _)| &resolved.rules().targets()[target].failover);
             standby.extend(parts.map(|target| resolved.rules().targets()[*target].service.to_string()));
         }
@@ -137,10 +195,11 @@ pub(super) fn explain(
     Ok(Explanation { service: service.to_owned(), steps, instances: rows })
 }
 
-/// Follows the splits and the failover of a route.
+/// Follows the splits and the failover of a route. `has_key` says whether the application chooses by a key.
 fn follow<'a>(
     resolved: &'a ResolvedRules,
     chosen: &Chosen<'_>,
+    has_key: bool,
     steps: &mut Vec<String>,
     shares: &mut Shares,
     reached: &mut Vec<(String, Option<&'a Target>)>,
@@ -166,16 +225,14 @@ fn follow<'a>(
         let (serving, balancer) = (&targets[serving], resolved.balancer(serving));
         let name = serving.service.to_string();
         reached.push((name.clone(), Some(serving)));
-        let by_key = matches!(serving.algorithm, Some(Algorithm::RingHash | Algorithm::Maglev));
+        let by_key = match serving.algorithm {
+            Some(algorithm) => matches!(algorithm, Algorithm::RingHash | Algorithm::Maglev),
+            // The application's own policy counts.
+            None => has_key,
+        };
         match hash.filter(|_| by_key) {
             None => add(shares, &name, balancer, part),
-            Some(hash) => {
-                let picked = balancer.choose(&PickRequest::hash(hash), Arc::clone);
-                if let Ok(member) = picked {
-                    let (id, node) = member.endpoint().identity();
-                    *shares.entry((name, id.to_owned(), node.to_owned())).or_default() += part;
-                }
-            }
+            Some(hash) => add_picked(shares, &name, balancer, hash, part),
         }
     }
 }
@@ -185,6 +242,14 @@ fn add(shares: &mut Shares, service: &str, balancer: &Balancer, part: f64) {
     for (member, share) in balancer.shares() {
         let (id, node) = member.endpoint().identity();
         *shares.entry((service.to_owned(), id.to_owned(), node.to_owned())).or_default() += part * share;
+    }
+}
+
+/// Gives a part of the calls to the endpoint of a key.
+fn add_picked(shares: &mut Shares, service: &str, balancer: &Balancer, hash: u64, part: f64) {
+    if let Ok(member) = balancer.choose(&PickRequest::hash(hash), Arc::clone) {
+        let (id, node) = member.endpoint().identity();
+        *shares.entry((service.to_owned(), id.to_owned(), node.to_owned())).or_default() += part;
     }
 }
 
@@ -202,7 +267,8 @@ fn label(target: &Target) -> String {
 }
 
 /// A share as a percentage.
-pub(super) fn percent(share: f64) -> String {
+#[must_use]
+pub fn percent(share: f64) -> String {
     let percent = share * 100.0;
     let text = if percent < 10.0 { format!("{percent:.2}") } else { format!("{percent:.1}") };
     format!("{} %", text.trim_end_matches('0').trim_end_matches('.'))

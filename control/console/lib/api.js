@@ -1,0 +1,136 @@
+// @ts-check
+// Requests to the public HTTP API, with the token of this tab. Nothing else in the console calls `fetch`.
+
+import { signal } from "./ui.js";
+
+/** The address of the server, ends in a slash. The console is at `ui/assets/VERSION/` below it. */
+export const server = new URL("../../../../", import.meta.url);
+
+const TOKEN = "callboard.token";
+
+/** The access token; empty without one. It lives as long as the tab. */
+export const token = signal(sessionStorage.getItem(TOKEN) ?? "");
+
+/** @param {string} secret */
+export function setToken(secret) {
+  if (secret) sessionStorage.setItem(TOKEN, secret);
+  else sessionStorage.removeItem(TOKEN);
+  token.value = secret;
+}
+
+const READ_ONLY = "callboard.read-only";
+
+/** Whether the console refuses to change anything. */
+export const readOnly = signal(localStorage.getItem(READ_ONLY) === "yes");
+
+/** @param {boolean} on */
+export function setReadOnly(on) {
+  localStorage.setItem(READ_ONLY, on ? "yes" : "no");
+  readOnly.value = on;
+}
+
+/** A response whose status is not 2xx. The message is the text of the server. */
+export class Refused extends Error {
+  /**
+   * @param {number} status
+   * @param {string} text
+   */
+  constructor(status, text) {
+    super(text.trim() || `The server answered with status ${status}.`);
+    this.status = status;
+  }
+}
+
+/** The server could not be reached, or the connection broke. */
+export class Unreachable extends Error {
+  constructor() {
+    super("The server does not answer.");
+  }
+}
+
+/**
+ * Makes a path; each value is encoded as one segment or query value.
+ * `url\`/v1/catalog/service/${name}?stale\``
+ * @param {TemplateStringsArray} parts
+ * @param {...(string | number)} values
+ */
+export function url(parts, ...values) {
+  return parts.map((part, at) => (at === 0 ? part : encodeURIComponent(String(values[at - 1])) + part)).join("");
+}
+
+/**
+ * @typedef {object} Answer
+ * @property {string} text the body
+ * @property {Headers} headers
+ * @property {number} index the value of `X-Consul-Index`, or 0
+ */
+
+/** Whether rows were left out because the token may not read them. @param {Answer} answer */
+export const isFiltered = ({ headers }) => headers.get("X-Consul-Results-Filtered-By-ACLs") === "true";
+
+/**
+ * Sends a request.
+ * @param {string} method
+ * @param {string} path begins with `/v1/`; see `url`
+ * @param {{ body?: unknown, accept?: string, signal?: AbortSignal }} [options] a body that is not text is sent as JSON
+ * @returns {Promise<Response>} with status 2xx
+ * @throws {Refused | Unreachable}
+ */
+export async function send(method, path, { body, accept, signal } = {}) {
+  /** @type {Record<string, string>} */
+  const headers = {};
+  if (token.peek()) headers["X-Consul-Token"] = token.peek();
+  if (accept) headers.Accept = accept;
+  const sent = body === undefined || typeof body === "string" || body instanceof Blob ? body : JSON.stringify(body);
+  let response;
+  try {
+    response = await fetch(new URL(path.slice(1), server), { method, headers, body: sent, signal, cache: "no-store" });
+  } catch (error) {
+    if (signal?.aborted) throw error;
+    throw new Unreachable();
+  }
+  if (!response.ok) throw new Refused(response.status, await response.text().catch(() => ""));
+  return response;
+}
+
+/**
+ * Reads a path.
+ * @param {string} path
+ * @param {AbortSignal} [signal]
+ * @returns {Promise<Answer>}
+ */
+export async function read(path, signal) {
+  const response = await send("GET", path, { signal });
+  const text = await response.text().catch((error) => {
+    if (signal?.aborted) throw error;
+    throw new Unreachable();
+  });
+  return { text, headers: response.headers, index: Number(response.headers.get("X-Consul-Index")) };
+}
+
+/**
+ * Reads JSON once. For what stays on screen use `useData` of live.js.
+ * @param {string} path
+ * @param {AbortSignal} [signal]
+ * @returns {Promise<any>}
+ */
+export async function get(path, signal) {
+  return JSON.parse((await read(path, signal)).text);
+}
+
+/**
+ * Changes something: PUT, or another method. Returns the decoded body, or its text if it is not JSON.
+ * @param {string} path
+ * @param {unknown} [body]
+ * @param {string} [method]
+ * @returns {Promise<any>}
+ */
+export async function write(path, body, method = "PUT") {
+  if (readOnly.peek()) throw new Error("The console is in read-only mode.");
+  const text = await (await send(method, path, { body })).text();
+  try {
+    return JSON.parse(text);
+  } catch {
+    return text;
+  }
+}

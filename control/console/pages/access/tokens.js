@@ -1,0 +1,147 @@
+// @ts-check
+// Tokens: the list, and one with its rights.
+
+import { url, write } from "../../lib/api.js";
+import { byName, count, time } from "../../lib/format.js";
+import { self, useData } from "../../lib/live.js";
+import { go, link, useQuery } from "../../lib/router.js";
+import { html, useState } from "../../lib/ui.js";
+import { Action } from "../../parts/action.js";
+import { Code, Filter, Heading, Properties } from "../../parts/page.js";
+import { Table } from "../../parts/table.js";
+import { Guarded, Pages, Summary } from "./frame.js";
+import { GrantFields } from "./grants.js";
+import { May } from "./may.js";
+
+/**
+ * @typedef {import("./frame.js").Grants & {
+ *   AccessorID: string, SecretID: string, Description: string, Local: boolean, AuthMethod?: string, ExpirationTime?: string, CreateTime: string
+ * }} Token
+ */
+
+const ANONYMOUS = "00000000-0000-0000-0000-000000000002";
+
+/** @param {{ params: Record<string, string> }} props */
+export default function Tokens({ params: { id } }) {
+  return id ? html`<${One} id=${id} />` : html`<${All} />`;
+}
+
+/** @param {Token} token */
+const nameOf = ({ Description, AccessorID }) => Description || AccessorID;
+
+function All() {
+  const data = useData("/v1/acl/tokens", [["acl"]]);
+  const [search, setSearch] = useQuery("q");
+  const columns = [
+    { key: "name", label: "Token", cell: nameOf, order: (/** @type {Token} */ a, /** @type {Token} */ b) => byName(nameOf(a), nameOf(b)) },
+    { key: "rights", label: "Rights", cell: (/** @type {Token} */ token) => html`<${Summary} of=${token} />` },
+    {
+      key: "created",
+      label: "Created",
+      width: "12rem",
+      kind: /** @type {const} */ ("medium"),
+      cell: (/** @type {Token} */ { CreateTime }) => time(CreateTime),
+      order: (/** @type {Token} */ a, /** @type {Token} */ b) => a.CreateTime.localeCompare(b.CreateTime),
+    },
+    { key: "expires", label: "Expires", width: "12rem", kind: /** @type {const} */ ("wide"), cell: (/** @type {Token} */ { ExpirationTime }) => (ExpirationTime ? time(ExpirationTime) : "Never") },
+  ];
+  return html`<${Heading} title="Access control">${!data.error && html`<${Create} />`}<//>
+    <${Pages} here="tokens" />
+    <${Guarded} data=${data} what="the tokens">
+      ${(/** @type {Token[]} */ tokens) => {
+        const text = (/** @type {Token} */ { Description, AccessorID, Policies = [], Roles = [] }) =>
+          [Description, AccessorID, ...[...Policies, ...Roles].map(({ Name }) => Name)].join(" ").toLowerCase();
+        const shown = tokens.filter((token) => text(token).includes(search.toLowerCase()));
+        return html`<div class="tools">
+            <${Filter} value=${search} change=${setSearch} hint="Description, policy, role or accessor ID" label="Filter the tokens" />
+            <span class="soft">${count(shown.length, "token")}</span>
+          </div>
+          <${Table} label="Tokens" rows=${shown} columns=${columns} sort="name" rowKey=${(/** @type {Token} */ { AccessorID }) => AccessorID} href=${(/** @type {Token} */ { AccessorID }) => link`acls/tokens/${AccessorID}`} />`;
+      }}
+    <//>`;
+}
+
+/** @param {{ draft: any, change: (draft: any) => void, isNew?: boolean }} props */
+function Fields({ draft, change, isNew = false }) {
+  const input = (/** @type {string} */ field) => (/** @type {{ currentTarget: HTMLInputElement }} */ { currentTarget }) => change({ ...draft, [field]: currentTarget.value });
+  return html`<label class="field"><span>Description</span><input value=${draft.Description} autocomplete="off" onInput=${input("Description")} /></label>
+    <${GrantFields} value=${draft} change=${change} roles datacenter=${self.value.datacenter} />
+    ${isNew &&
+    html`<label class="field"><span>Expires after</span><input value=${draft.ExpirationTTL} placeholder="Never, or a time such as 12h" autocomplete="off" onInput=${input("ExpirationTTL")} /></label>`}`;
+}
+
+function Create() {
+  const empty = { Description: "", ExpirationTTL: "" };
+  const [draft, setDraft] = useState(/** @type {any} */ (empty));
+  const run = async () => {
+    const { ExpirationTTL, ...token } = draft;
+    const made = await write("/v1/acl/token", ExpirationTTL ? { ...token, ExpirationTTL } : token);
+    setDraft(empty);
+    go(link`acls/tokens/${made.AccessorID}`);
+  };
+  return html`<${Action} label="New token" kind="primary" title="New token" confirm="Create" run=${run} done="The token was created">
+    <${Fields} draft=${draft} change=${setDraft} isNew />
+    <p class="soft">The next page shows its secret, which programs send.</p>
+  <//>`;
+}
+
+/** @param {{ id: string }} props */
+function One({ id }) {
+  const data = useData(url`/v1/acl/token/${id}`, [["acl"]]);
+  /** @type {Token | undefined} */
+  const token = data.value;
+  return html`<${Heading} title=${token ? nameOf(token) : id} up=${{ label: "Tokens", href: link`acls/tokens` }}>
+      ${token && html`<${Edit} key=${JSON.stringify(token)} token=${token} />`}
+      ${token && id !== ANONYMOUS && html`<${Remove} token=${token} />`}
+    <//>
+    <${Guarded} data=${data} what="this token">
+      ${(/** @type {Token} */ token) => html`<div class="stack">
+        <section class="card">
+          <${Properties}
+            of=${{
+              "Accessor ID": html`<span class="mono">${token.AccessorID}</span>`,
+              "Secret ID": html`<${Secret} secret=${token.SecretID} />`,
+              Rights: html`<${Summary} of=${token} />`,
+              "Created by": token.AuthMethod ? `a login with ${token.AuthMethod}` : undefined,
+              Created: time(token.CreateTime),
+              Expires: token.ExpirationTime ? time(token.ExpirationTime) : "Never",
+              "Valid in": token.Local ? "This datacenter" : "All datacenters",
+            }}
+          />
+        </section>
+        <${May} accessor=${token.AccessorID} />
+      </div>`}
+    <//>`;
+}
+
+/** @param {{ secret: string }} props */
+function Secret({ secret }) {
+  const [shown, setShown] = useState(false);
+  if (!/^[0-9a-f-]{36}$/i.test(secret)) return html`<span class="soft">Only its hash is stored, or your token may not read it</span>`;
+  return shown ? html`<${Code} text=${secret} />` : html`<button type="button" class="button small" onClick=${() => setShown(true)}>Show the secret</button>`;
+}
+
+/** @param {{ token: Token }} props */
+function Edit({ token }) {
+  const [draft, setDraft] = useState(/** @type {any} */ (token));
+  const run = () => {
+    // The server keeps the secret that it has.
+    const { SecretID, ...rest } = draft;
+    return write(url`/v1/acl/token/${token.AccessorID}`, rest);
+  };
+  return html`<${Action} label="Edit" title=${`Change ${nameOf(token)}`} confirm="Save" run=${run} done="Saved">
+    <${Fields} draft=${draft} change=${setDraft} />
+    <p class="soft">The new rights apply at once to every program that uses the token.</p>
+  <//>`;
+}
+
+/** @param {{ token: Token }} props */
+function Remove({ token }) {
+  const run = async () => {
+    await write(url`/v1/acl/token/${token.AccessorID}`, undefined, "DELETE");
+    go(link`acls/tokens`);
+  };
+  return html`<${Action} label="Delete" danger title=${`Delete ${nameOf(token)}`} run=${run} done="The token was deleted">
+    <p>Every request with this token is refused from now on, also those of running programs. It cannot be undone.</p>
+  <//>`;
+}

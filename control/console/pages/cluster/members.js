@@ -1,0 +1,74 @@
+// @ts-check
+// All nodes that gossip knows, servers and client agents.
+
+import { url, write } from "../../lib/api.js";
+import { address, byName, count } from "../../lib/format.js";
+import { useData } from "../../lib/live.js";
+import { link, useQuery } from "../../lib/router.js";
+import { html } from "../../lib/ui.js";
+import { Action } from "../../parts/action.js";
+import { Filter, Show } from "../../parts/page.js";
+import { StatusBadge } from "../../parts/status.js";
+import { Table } from "../../parts/table.js";
+
+/** @typedef {{ Name: string, Addr: string, Port: number, Status: number, Tags: Record<string, string> }} Member */
+
+/** By number: the word, and the colour of a status that resembles it. */
+const STATUS = [
+  ["Unknown", "none"],
+  ["Alive", "passing"],
+  ["Leaving", "maintenance"],
+  ["Left", "none"],
+  ["Failed", "critical"],
+];
+const FAILED = 4;
+
+/** @param {Member} member */
+const role = ({ Tags }) => (Tags.role === "consul" ? "Server" : "Client agent");
+
+export function Members() {
+  const data = useData("/v1/agent/members", [["members"]]);
+  const [search, setSearch] = useQuery("q");
+  const columns = [
+    { key: "name", label: "Name", cell: (/** @type {Member} */ { Name }) => Name, order: (/** @type {Member} */ a, /** @type {Member} */ b) => byName(a.Name, b.Name) },
+    {
+      key: "status",
+      label: "Status",
+      cell: (/** @type {Member} */ { Status }) => html`<${StatusBadge} status=${STATUS[Status]?.[1]}>${STATUS[Status]?.[0]}<//>`,
+      order: (/** @type {Member} */ a, /** @type {Member} */ b) => b.Status - a.Status,
+    },
+    { key: "role", label: "Role", cell: role, order: (/** @type {Member} */ a, /** @type {Member} */ b) => byName(role(b), role(a)) },
+    { key: "address", label: "Address", kind: /** @type {const} */ ("medium"), cell: (/** @type {Member} */ { Addr, Port }) => html`<span class="mono">${address(Addr, Port)}</span>` },
+    {
+      key: "action",
+      label: "Action",
+      width: "8rem",
+      cell: (/** @type {Member} */ member) => (member.Status === FAILED ? html`<${ForceLeave} member=${member} />` : null),
+    },
+  ];
+  return html`<${Show} data=${data} what="the members">
+    ${(/** @type {Member[]} */ members) => {
+      const shown = members.filter(({ Name, Addr }) => `${Name} ${Addr}`.toLowerCase().includes(search.toLowerCase()));
+      return html`<div class="tools">
+          <${Filter} value=${search} change=${setSearch} hint="Name or address" label="Filter the members" />
+          <span class="soft">${count(shown.length, "member")}</span>
+        </div>
+        <${Table} label="Members" rows=${shown} columns=${columns} rowKey=${(/** @type {Member} */ { Name }) => Name} sort="name" href=${(/** @type {Member} */ { Name }) => link`nodes/${Name}`} />`;
+    }}
+  <//>`;
+}
+
+/** @param {{ member: Member }} props */
+function ForceLeave({ member }) {
+  return html`<${Action}
+    label="Remove"
+    kind="small"
+    danger
+    title=${`Remove ${member.Name}`}
+    run=${() => write(url`/v1/agent/force-leave/${member.Name}`)}
+    done=${`${member.Name} was removed`}
+  >
+    <p>The member is down. Its node is deregistered now, with the services and checks on it, instead of after the time that the cluster waits.</p>
+    <p>If it comes back, it joins and registers again.</p>
+  <//>`;
+}

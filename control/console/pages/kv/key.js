@@ -1,0 +1,139 @@
+// @ts-check
+// One key: shown first, changed only after a button.
+
+import { Refused, url, write } from "../../lib/api.js";
+import { count } from "../../lib/format.js";
+import { bytes, folderOf, nameOf, page, path, put, readKey, text } from "../../lib/kv.js";
+import { useData } from "../../lib/live.js";
+import { go, link, useQuery } from "../../lib/router.js";
+import { FORMATS, guess } from "../../lib/syntax.js";
+import { html, useMemo, useState } from "../../lib/ui.js";
+import { Action } from "../../parts/action.js";
+import { Icon } from "../../parts/icon.js";
+import { Empty, Heading, Properties, Show } from "../../parts/page.js";
+import { Editor } from "./editor.js";
+import { Tree } from "./tree.js";
+import { Way } from "./way.js";
+
+/** @typedef {import("../../lib/kv.js").Entry} Entry */
+
+/** @param {{ name: string }} props */
+export function Key({ name }) {
+  const [edits, setEdits] = useQuery("edit");
+  const data = useData(path(name), [["kv", name]]);
+  const isAbsent = data.error instanceof Refused && data.error.status === 404;
+  /** @type {Entry | undefined} */
+  const entry = data.value?.[0];
+  const isEditing = edits === "yes";
+  const close = () => setEdits("");
+  const content = () => {
+    if (isEditing && (entry || isAbsent)) return html`<${Editor} name=${name} current=${entry ?? null} close=${close} />`;
+    if (isAbsent) {
+      return html`<${Empty} icon="key" title="This key does not exist">
+        <p>It was deleted, or never written.</p>
+        <p><button type="button" class="button" onClick=${() => setEdits("yes")}>Write a value</button></p>
+      <//>`;
+    }
+    return html`<${Show} data=${data} what="the key">${() => entry && html`<${View} entry=${entry} />`}<//>`;
+  };
+  return html`<${Heading} title=${nameOf(name)} facts=${html`<${Way} name=${name} />`}>
+      ${entry && !isEditing && html`<${Actions} entry=${entry} edit=${() => setEdits("yes")} />`}
+    <//>
+    <div class="with-tree"><${Tree} open=${name} /><div>${content()}</div></div>`;
+}
+
+/** @param {{ entry: Entry, edit: () => void }} props */
+function Actions({ entry, edit }) {
+  const [copy, setCopy] = useState(entry.Key);
+  const duplicate = async () => {
+    const now = await readKey(entry.Key);
+    if (!now) throw new Error("The key was deleted meanwhile.");
+    if (!(await put(copy, new Blob([bytes(now.Value)]), { flags: String(now.Flags), index: 0 }))) throw new Error(`${copy} exists already.`);
+    go(page(copy));
+  };
+  const remove = async () => {
+    const done = await write(`${path(entry.Key)}${url`?cas=${entry.ModifyIndex}`}`, undefined, "DELETE");
+    if (!done) throw new Error("The key was changed meanwhile, and is kept. Look at the new value first.");
+    go(page(folderOf(entry.Key)));
+  };
+  return html`<button type="button" class="button primary" onClick=${edit}>Edit</button>
+    <${Action} label="Copy" title="Copy this key" confirm="Copy" run=${duplicate} done="Copied">
+      <label class="field">
+        <span>New key</span>
+        <input value=${copy} autocomplete="off" spellcheck=${false} onInput=${(/** @type {{ currentTarget: HTMLInputElement }} */ event) => setCopy(event.currentTarget.value)} />
+        <small>Gets the same value and flags. An existing key is not replaced.</small>
+      </label>
+    <//>
+    <${Action} label="Delete" title=${`Delete ${entry.Key}`} danger run=${remove} done=${`Deleted ${entry.Key}`}>
+      <p>This deletes the key <code>${entry.Key}</code> and its value, unless it is changed meanwhile. It cannot be undone.</p>
+      ${entry.Session && html`<p>A session holds its lock; the lock goes with the key.</p>`}
+    <//>`;
+}
+
+/** The longest shown part of a value. */
+const SHOWN_MAX = 200_000;
+
+/** @param {{ entry: Entry }} props */
+function View({ entry }) {
+  const content = useMemo(() => text(entry.Value), [entry.Value]);
+  const size = useMemo(() => bytes(entry.Value).length, [entry.Value]);
+  const format = content === null ? "Binary" : FORMATS[guess(entry.Key, content)];
+  return html`<div class="stack">
+    <section class="card" aria-label="Value">
+      ${size === 0
+        ? html`<p class="soft">The value is empty.</p>`
+        : html`<pre class="output value" tabindex="0">${content === null ? hex(bytes(entry.Value)) : content.slice(0, SHOWN_MAX)}</pre>`}
+      ${content !== null && content.length > SHOWN_MAX && html`<p class="note">Only the beginning is shown. An export has the whole value.</p>`}
+    </section>
+    <section class="card">
+      <${Properties}
+        of=${{
+          Content: `${format}, ${count(size, "byte")}`,
+          Flags: html`<${Flags} entry=${entry} />`,
+          "Lock held by": entry.Session ? html`<${Holder} session=${entry.Session} />` : "No session",
+          "Lock taken": count(entry.LockIndex, "time"),
+          "Last change": `Index ${entry.ModifyIndex}`,
+          Created: `Index ${entry.CreateIndex}`,
+        }}
+      />
+    </section>
+  </div>`;
+}
+
+/**
+ * Flags beyond the precision of a number are read again without loss.
+ * @param {{ entry: Entry }} props
+ */
+function Flags({ entry: { Key, Flags } }) {
+  const [exact, setExact] = useState("");
+  const isExact = Number.isSafeInteger(Flags);
+  useMemo(() => {
+    if (!isExact) readKey(Key).then((entry) => entry && setExact(String(entry.Flags)), () => {});
+  }, [Key, Flags]);
+  return html`${isExact ? String(Flags) : exact}`;
+}
+
+/** @param {{ session: string }} props */
+function Holder({ session }) {
+  const { value } = useData(url`/v1/session/info/${session}`, [["sessions"]]);
+  const found = value?.[0];
+  return html`<a href=${link`sessions/${session}`}><${Icon} name="lock" /> ${found?.Name || session}</a>${found && ` on ${found.Node}`}`;
+}
+
+/** The lines of a dump, at most this many. */
+const LINES_MAX = 512;
+
+/**
+ * Bytes as hexadecimal numbers and signs, 16 a line.
+ * @param {Uint8Array} data
+ */
+function hex(data) {
+  const lines = [];
+  for (let at = 0; at < data.length && lines.length < LINES_MAX; at += 16) {
+    const part = [...data.subarray(at, at + 16)];
+    const numbers = part.map((byte) => byte.toString(16).padStart(2, "0")).join(" ").padEnd(47);
+    const signs = part.map((byte) => (byte > 31 && byte < 127 ? String.fromCharCode(byte) : ".")).join("");
+    lines.push(`${at.toString(16).padStart(8, "0")}  ${numbers}  ${signs}`);
+  }
+  return lines.join("\n") + (data.length > 16 * LINES_MAX ? "\n…" : "");
+}

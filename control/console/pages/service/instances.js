@@ -1,0 +1,65 @@
+// @ts-check
+// The instances of a service.
+
+import { matches, parseFilter } from "../../lib/filter.js";
+import { address, byName, count } from "../../lib/format.js";
+import { link, useQuery } from "../../lib/router.js";
+import { html, useMemo } from "../../lib/ui.js";
+import { Empty, Filter } from "../../parts/page.js";
+import { isMaintenance, rank, StatusBadge, worst } from "../../parts/status.js";
+import { Table } from "../../parts/table.js";
+
+/** @typedef {import("./service.js").Entry} Entry */
+
+/** @param {Entry} entry */
+export const addressOf = ({ Node, Service }) => Service.SocketPath || address(Service.Address || Node.Address, Service.Port);
+
+/** What a reader should know first: the reason for maintenance, or the output of the worst check. @param {Entry} entry */
+function message({ Checks }) {
+  const maintenance = Checks.find(isMaintenance);
+  if (maintenance) return maintenance.Notes;
+  const bad = Checks.filter(({ Status }) => Status !== "passing").sort((a, b) => rank(b.Status) - rank(a.Status));
+  return bad.length ? `${bad[0].Name || bad[0].CheckID}: ${bad[0].Output.trim()}` : "";
+}
+
+/** @type {import("../../parts/table.js").Column<Entry>[]} */
+const COLUMNS = [
+  { key: "id", label: "Instance", cell: ({ Service }) => Service.ID, order: (a, b) => byName(a.Service.ID, b.Service.ID) },
+  {
+    key: "status",
+    label: "Status",
+    width: "8.5rem",
+    cell: ({ Checks }) => html`<${StatusBadge} status=${worst(Checks)} />`,
+    order: (a, b) => rank(worst(b.Checks)) - rank(worst(a.Checks)) || byName(a.Service.ID, b.Service.ID),
+  },
+  { key: "address", label: "Address", kind: "medium", width: "11.5rem", cell: (row) => html`<span class="mono">${addressOf(row)}</span>`, order: (a, b) => byName(addressOf(a), addressOf(b)) },
+  { key: "node", label: "Node", kind: "medium", width: "9rem", cell: ({ Node }) => html`<a href=${link`nodes/${Node.Node}`}>${Node.Node}</a>`, order: (a, b) => byName(a.Node.Node, b.Node.Node) },
+  { key: "weight", label: "Weight", kind: "number wide", width: "5.5rem", cell: ({ Service }) => Service.Weights.Passing, order: (a, b) => a.Service.Weights.Passing - b.Service.Weights.Passing },
+  { key: "tags", label: "Tags", kind: "wide", width: "12rem", cell: ({ Service }) => (Service.Tags ?? []).map((tag) => html`<span key=${tag} class="tag">${tag}</span>`) },
+  { key: "message", label: "Message", kind: "medium", cell: (row) => html`<span class="soft" title=${message(row)}>${message(row).slice(0, 200)}</span>` },
+];
+
+/** @param {{ entries: Entry[], name: string }} props */
+export function Instances({ entries, name }) {
+  const [text, setText] = useQuery("filter");
+  const rows = useMemo(() => {
+    const terms = parseFilter(text);
+    return entries.filter((entry) => {
+      const { Node, Service, Checks } = entry;
+      return matches(terms, { text: [Service.ID, addressOf(entry)], tags: Service.Tags ?? [], nodes: [Node.Node], status: [worst(Checks)], meta: Service.Meta ?? {} });
+    });
+  }, [entries, text]);
+  if (!entries.length) return html`<${Empty} icon="services" title="No instances">The service has none, or the token may not read them.<//>`;
+  return html`<div class="tools">
+      <${Filter} label="Filter instances" hint="ID, address, tag:v2, status:critical, node:n1, meta.zone=a" value=${text} change=${setText} />
+      <span class="soft">${text ? `${rows.length.toLocaleString("en")} of ` : ""}${count(entries.length, "instance")}</span>
+    </div>
+    <${Table}
+      label="Instances of ${name}"
+      rows=${rows}
+      columns=${COLUMNS}
+      rowKey=${(/** @type {Entry} */ { Node, Service }) => `${Node.Node} ${Service.ID}`}
+      href=${(/** @type {Entry} */ { Node, Service }) => link`services/${Service.Service}/instances/${Node.Node}/${Service.ID}`}
+      sort="status"
+    />`;
+}

@@ -1,0 +1,142 @@
+// @ts-check
+// Forms for the usual fields of routing rules. What a form does not show stays in the entry.
+
+import { html, useId } from "../../lib/ui.js";
+
+/** @typedef {import("./rules.js").ConfigEntry} ConfigEntry */
+/** @typedef {{ entry: ConfigEntry, all: Record<string, ConfigEntry | null>, change: (entry: ConfigEntry) => void }} FormProps */
+/** @typedef {{ currentTarget: HTMLInputElement | HTMLSelectElement }} Changed */
+
+/**
+ * A copy with one field changed; an empty value removes it.
+ * @param {any} object
+ * @param {string} field
+ * @param {any} value
+ */
+function set(object, field, value) {
+  const next = { ...object, [field]: value };
+  if (value === "" || value === undefined || value === false) delete next[field];
+  return next;
+}
+
+/**
+ * @template T
+ * @param {T[]} list @param {number} at @param {T} value
+ */
+const replace = (list, at, value) => list.map((old, place) => (place === at ? value : old));
+/**
+ * @template T
+ * @param {T[]} list @param {number} at
+ */
+const without = (list, at) => list.filter((_, place) => place !== at);
+
+/** @param {{ label: string, value: any, change: (value: string) => void, type?: string, hint?: string, list?: string, step?: string }} props */
+function Field({ label, value, change, type = "text", hint, list, step }) {
+  return html`<label class="field">
+    <span>${label}</span>
+    <input type=${type} value=${value ?? ""} placeholder=${hint} list=${list} step=${step} min=${type === "number" ? 0 : undefined} spellcheck=${false} onInput=${(/** @type {Changed} */ event) => change(event.currentTarget.value)} />
+  </label>`;
+}
+
+/** @param {{ label: string, click: () => void }} props */
+function Remove({ label, click }) {
+  return html`<button type="button" class="button small" aria-label=${label} onClick=${click}>Remove</button>`;
+}
+
+/** The names of the subsets, as suggestions. @param {{ id: string, all: FormProps["all"] }} props */
+function SubsetNames({ id, all }) {
+  return html`<datalist id=${id}>${Object.keys(all["service-resolver"]?.Subsets ?? {}).map((name) => html`<option key=${name} value=${name} />`)}</datalist>`;
+}
+
+/** @param {FormProps} props */
+export function SplitterForm({ entry, all, change }) {
+  const id = useId();
+  const splits = entry.Splits ?? [];
+  const update = (/** @type {any[]} */ Splits) => change({ ...entry, Splits });
+  // With two targets, one weight gives the other.
+  const weigh = (/** @type {number} */ at, /** @type {string} */ text) => {
+    const Weight = Math.min(100, Math.max(0, Number(text) || 0));
+    const changed = replace(splits, at, { ...splits[at], Weight });
+    if (changed.length === 2) changed[1 - at] = { ...changed[1 - at], Weight: Math.round((100 - Weight) * 100) / 100 };
+    update(changed);
+  };
+  return html`<div class="form-rows">
+    <${SubsetNames} id=${id} all=${all} />
+    ${splits.map(
+      (/** @type {any} */ split, /** @type {number} */ at) => html`<div key=${at} class="form-row">
+        <${Field} label="Percent" type="number" step="0.01" value=${split.Weight} change=${(/** @type {string} */ text) => weigh(at, text)} />
+        <${Field} label="Subset" value=${split.ServiceSubset} hint="default" list=${id} change=${(/** @type {string} */ text) => update(replace(splits, at, set(split, "ServiceSubset", text)))} />
+        <${Field} label="Service" value=${split.Service} hint=${entry.Name} change=${(/** @type {string} */ text) => update(replace(splits, at, set(split, "Service", text)))} />
+        <${Remove} label="Remove target ${at + 1}" click=${() => update(without(splits, at))} />
+      </div>`,
+    )}
+    <button type="button" class="button small" onClick=${() => update([...splits, { Weight: Math.max(0, 100 - splits.reduce((/** @type {number} */ sum, /** @type {any} */ { Weight }) => sum + Weight, 0)) }])}>Add a target</button>
+  </div>`;
+}
+
+/** @param {FormProps} props */
+export function ResolverForm({ entry, all, change }) {
+  const id = useId();
+  const subsets = Object.entries(entry.Subsets ?? {});
+  const update = (/** @type {[string, any][]} */ next) => change({ ...entry, Subsets: Object.fromEntries(next) });
+  return html`<div class="form-rows">
+    <${SubsetNames} id=${id} all=${{ ...all, "service-resolver": entry }} />
+    ${subsets.map(
+      ([name, subset], at) => html`<div key=${at} class="form-row">
+        <${Field} label="Subset" value=${name} change=${(/** @type {string} */ text) => update(replace(subsets, at, [text, subset]))} />
+        <div class="grow"><${Field} label="Instances where" value=${subset.Filter} hint="Service.Meta.version == v2" change=${(/** @type {string} */ text) => update(replace(subsets, at, [name, set(subset, "Filter", text)]))} /></div>
+        <label class="check"><input type="checkbox" checked=${subset.OnlyPassing} onChange=${(/** @type {{ currentTarget: HTMLInputElement }} */ event) => update(replace(subsets, at, [name, set(subset, "OnlyPassing", event.currentTarget.checked)]))} /><span>only passing</span></label>
+        <${Remove} label="Remove subset ${name}" click=${() => update(without(subsets, at))} />
+      </div>`,
+    )}
+    <button type="button" class="button small" onClick=${() => update([...subsets, [`v${subsets.length + 1}`, { Filter: `Service.Meta.version == v${subsets.length + 1}` }]])}>Add a subset</button>
+    <div class="form-row">
+      <${Field} label="Default subset" value=${entry.DefaultSubset} hint="all instances" list=${id} change=${(/** @type {string} */ text) => change(set(entry, "DefaultSubset", text))} />
+      <${Field} label="Send all calls to another service" value=${entry.Redirect?.Service} hint="no" change=${(/** @type {string} */ text) => change(set(entry, "Redirect", text ? { ...entry.Redirect, Service: text } : undefined))} />
+      <${Field} label="Without a usable instance, call" value=${entry.Failover?.["*"]?.Service} hint="nothing" change=${(/** @type {string} */ text) => change(set(entry, "Failover", text ? { ...entry.Failover, "*": { ...entry.Failover?.["*"], Service: text } } : undefined))} />
+    </div>
+  </div>`;
+}
+
+const PATHS = { PathPrefix: "begins with", PathExact: "is", PathRegex: "matches" };
+
+/** @param {FormProps} props */
+export function RouterForm({ entry, all, change }) {
+  const id = useId();
+  const routes = entry.Routes ?? [];
+  const update = (/** @type {any[]} */ Routes) => change({ ...entry, Routes });
+  return html`<div class="form-rows">
+    <${SubsetNames} id=${id} all=${all} />
+    ${routes.map((/** @type {any} */ route, /** @type {number} */ at) => {
+      const http = route.Match?.HTTP ?? {};
+      const to = route.Destination ?? {};
+      const path = Object.keys(PATHS).find((kind) => http[kind] !== undefined) ?? "PathPrefix";
+      const match = (/** @type {any} */ HTTP) => update(replace(routes, at, set(route, "Match", Object.keys(HTTP).length ? { HTTP } : undefined)));
+      const send = (/** @type {string} */ field, /** @type {any} */ value) => {
+        const Destination = set(to, field, value);
+        update(replace(routes, at, set(route, "Destination", Object.keys(Destination).length ? Destination : undefined)));
+      };
+      const header = http.Header?.[0];
+      const ask = (/** @type {string} */ Name, /** @type {string} */ Exact) => match(set(http, "Header", Name ? [Exact ? { Name, Exact } : { Name, Present: true }, ...(http.Header ?? []).slice(1)] : undefined));
+      return html`<fieldset key=${at} class="form-route">
+        <legend>Route ${at + 1}</legend>
+        <div class="form-row">
+          <label class="field"><span>The path</span><select value=${path} onChange=${(/** @type {Changed} */ event) => match(set(set(http, path, ""), event.currentTarget.value, http[path] || "/"))}>
+            ${Object.entries(PATHS).map(([kind, word]) => html`<option key=${kind} value=${kind}>${word}</option>`)}
+          </select></label>
+          <${Field} label="Path" value=${http[path]} hint="any" change=${(/** @type {string} */ text) => match(set(http, path, text))} />
+          <${Field} label="Header" value=${header?.Name} hint="any" change=${(/** @type {string} */ text) => ask(text, header?.Exact ?? "")} />
+          <${Field} label="Value of the header" value=${header?.Exact} hint="any" change=${(/** @type {string} */ text) => ask(header?.Name ?? "", text)} />
+        </div>
+        <div class="form-row">
+          <${Field} label="Service" value=${to.Service} hint=${entry.Name} change=${(/** @type {string} */ text) => send("Service", text)} />
+          <${Field} label="Subset" value=${to.ServiceSubset} hint="default" list=${id} change=${(/** @type {string} */ text) => send("ServiceSubset", text)} />
+          <${Field} label="Timeout" value=${to.RequestTimeout} hint="15s" change=${(/** @type {string} */ text) => send("RequestTimeout", text)} />
+          <${Field} label="Retries" type="number" value=${to.NumRetries} hint="0" change=${(/** @type {string} */ text) => send("NumRetries", Number(text) || undefined)} />
+          <${Remove} label="Remove route ${at + 1}" click=${() => update(without(routes, at))} />
+        </div>
+      </fieldset>`;
+    })}
+    <button type="button" class="button small" onClick=${() => update([...routes, { Match: { HTTP: { PathPrefix: "/" } } }])}>Add a route</button>
+  </div>`;
+}

@@ -1,0 +1,75 @@
+// @ts-check
+// A service: its instances, their checks, its routing rules and its callers.
+
+import { url } from "../../lib/api.js";
+import { count } from "../../lib/format.js";
+import { useData } from "../../lib/live.js";
+import { link } from "../../lib/router.js";
+import { html, useMemo } from "../../lib/ui.js";
+import { Checks } from "../../parts/checks.js";
+import { Empty, Heading, Show, Tabs } from "../../parts/page.js";
+import { StatusCounts, worst } from "../../parts/status.js";
+import { Callers } from "./callers.js";
+import { Instances } from "./instances.js";
+import { Routing } from "./routing.js";
+
+/** @typedef {import("../../parts/status.js").Check} Check */
+/**
+ * @typedef {object} Entry
+ * @property {{ Node: string, Address: string, Meta: Record<string, string> | null }} Node
+ * @property {{ ID: string, Service: string, Kind?: string, Address: string, Port: number, SocketPath?: string, Tags: string[] | null,
+ *   Meta: Record<string, string> | null, Weights: { Passing: number, Warning: number }, Proxy?: any, ModifyIndex: number }} Service
+ * @property {Check[]} Checks
+ */
+
+/** @param {{ params: { name: string, tab: string } }} props */
+export default function Service({ params: { name, tab } }) {
+  const data = useData(url`/v1/health/service/${name}?stale`, [["service", name]]);
+  /** @type {Entry[] | undefined} */
+  const entries = data.value;
+  const counts = useMemo(() => {
+    /** @type {Record<string, number>} */
+    const counts = {};
+    for (const { Checks } of entries ?? []) counts[worst(Checks)] = (counts[worst(Checks)] ?? 0) + 1;
+    return counts;
+  }, [entries]);
+  const checks = useMemo(() => uniqueChecks(entries ?? []), [entries]);
+  const failing = checks.filter(({ Status }) => Status !== "passing").length;
+  const tabs = [
+    { key: "instances", label: html`Instances <span class="soft">${entries?.length}</span>`, show: () => html`<${Instances} entries=${entries} name=${name} />` },
+    { key: "checks", label: failing ? `Checks, ${failing} failing` : "Checks", show: () => html`<${AllChecks} checks=${checks} />` },
+    { key: "routing", label: "Routing", show: () => html`<${Routing} name=${name} />` },
+    { key: "callers", label: "Callers", show: () => html`<${Callers} name=${name} />` },
+  ];
+  return html`<${Heading}
+      title=${name}
+      up=${{ label: "Services", href: link`services` }}
+      facts=${entries && html`<span>${count(entries.length, "instance")}</span><${StatusCounts} counts=${counts} of="instance" />`}
+    />
+    <${Show} data=${data} what="this service">
+      ${() => html`<${Tabs} tabs=${tabs} chosen=${tab === "topology" || tab === "intentions" ? "callers" : tab} href=${(/** @type {string} */ key) => link`services/${name}/` + key} />`}
+    <//>`;
+}
+
+/** Each instance repeats the checks of its node. @param {Entry[]} entries */
+function uniqueChecks(entries) {
+  /** @type {Map<string, Check>} */
+  const found = new Map();
+  for (const { Checks } of entries) for (const check of Checks) found.set(`${check.Node} ${check.CheckID}`, check);
+  return [...found.values()];
+}
+
+/** The most checks that are listed; the failing ones come first. */
+const CHECKS_MAX = 100;
+
+/** @param {{ checks: Check[] }} props */
+function AllChecks({ checks }) {
+  if (!checks.length) return html`<${Empty} title="No checks">Without a check, an instance counts as passing.<//>`;
+  const shown = [...checks].sort((a, b) => Number(a.Status === "passing") - Number(b.Status === "passing")).slice(0, CHECKS_MAX);
+  const of = (/** @type {Check} */ { Node, ServiceID, ServiceName }) =>
+    ServiceID
+      ? html`<a href=${link`services/${ServiceName}/instances/${Node}/${ServiceID}`}>${ServiceID}</a> on ${Node}`
+      : html`<a href=${link`nodes/${Node}`}>${Node}</a>`;
+  return html`<${Checks} checks=${shown} instance=${of} />
+    ${checks.length > shown.length && html`<p class="note">${count(checks.length - shown.length, "passing check")} more.</p>`}`;
+}

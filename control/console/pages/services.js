@@ -1,0 +1,116 @@
+// @ts-check
+// The list of services, the most urgent first.
+
+import { url } from "../lib/api.js";
+import { matches, metaExpression, parseFilter } from "../lib/filter.js";
+import { byName, count } from "../lib/format.js";
+import { useData } from "../lib/live.js";
+import { link, useQuery } from "../lib/router.js";
+import { html, useMemo } from "../lib/ui.js";
+import { Empty, Filter, Heading, Show } from "../parts/page.js";
+import { StatusBadge } from "../parts/status.js";
+import { Table } from "../parts/table.js";
+import { FirstService } from "./first-service.js";
+
+/** @typedef {{ Name: string, Tags: string[], Nodes: string[], Kind?: string, InstanceCount: number }} Summary */
+/** @typedef {{ Name: string, Total: number, Passing: number, Warning: number, Critical: number }} Health instances by status */
+/** @typedef {Summary & Health & { urgency: number }} Service */
+
+const STATUS = [
+  { status: "critical", word: "Down" },
+  { status: "critical", word: "Critical" },
+  { status: "warning", word: "Warning" },
+  { status: "maintenance", word: "Maintenance" },
+  { status: "passing", word: "Passing" },
+];
+
+/**
+ * The place in `STATUS`. Callers use instances that pass or warn; a service without any is down.
+ * @param {Health} service
+ * @param {number} maintained how many of the critical instances are in maintenance
+ */
+function urgency({ Total, Warning, Critical }, maintained) {
+  if (Critical === Total) return 0;
+  return Critical > maintained ? 1 : Warning ? 2 : Critical ? 3 : 4;
+}
+
+/** The checks that stand for maintenance of an instance. */
+const MAINTENANCE = url`/v1/health/state/critical?stale&filter=${'CheckID matches "^_service_maintenance:"'}`;
+
+/** @type {import("../parts/table.js").Column<Service>[]} */
+const COLUMNS = [
+  { key: "name", label: "Service", cell: ({ Name }) => Name, order: (a, b) => byName(a.Name, b.Name) },
+  {
+    key: "status",
+    label: "Status",
+    width: "8.5rem",
+    cell: (row) => html`<${StatusBadge} status=${STATUS[row.urgency].status}>${STATUS[row.urgency].word}<//>`,
+    order: (a, b) => a.urgency - b.urgency || byName(a.Name, b.Name),
+  },
+  {
+    key: "usable",
+    label: "Usable",
+    kind: "number",
+    width: "6rem",
+    cell: ({ Total, Critical }) => html`${Total - Critical}<span class="soft"> of ${Total}</span>`,
+    order: (a, b) => (a.Total - a.Critical) / a.Total - (b.Total - b.Critical) / b.Total || b.Total - a.Total,
+  },
+  { key: "nodes", label: "Nodes", kind: "number medium", width: "6rem", cell: ({ Nodes }) => Nodes.length, order: (a, b) => a.Nodes.length - b.Nodes.length },
+  { key: "tags", label: "Tags", kind: "medium", cell: ({ Tags, Kind }) => html`${Kind && html`<span class="tag strong">${Kind}</span>`}${Tags.map((tag) => html`<span key=${tag} class="tag">${tag}</span>`)}` },
+];
+
+export default function Services() {
+  // They are read again in this order, and health changes most often.
+  const health = useData("/v1/internal/ui/catalog-overview?stale", [["service"]]);
+  const summaries = useData("/v1/internal/ui/services?stale", [["service"]]);
+  const maintenance = useData(MAINTENANCE, [["service"]]);
+  const [text, setText] = useQuery("filter");
+  const terms = useMemo(() => parseFilter(text), [text]);
+  const expression = metaExpression(terms, "ServiceMeta");
+  const withMeta = useData(expression ? url`/v1/catalog/services?stale&filter=${expression}` : null, [["service"]]);
+
+  const all = useMemo(() => {
+    if (!summaries.value || !health.value) return undefined;
+    /** @type {Map<string, Health>} */
+    const byService = new Map(health.value.Services.map((/** @type {Health} */ row) => [row.Name, row]));
+    /** @type {Map<string, number>} */
+    const maintained = new Map();
+    for (const { ServiceName } of maintenance.value ?? []) maintained.set(ServiceName, (maintained.get(ServiceName) ?? 0) + 1);
+    return summaries.value.flatMap((/** @type {Summary} */ row) => {
+      const counts = byService.get(row.Name);
+      return counts ? [{ ...row, ...counts, urgency: urgency(counts, maintained.get(row.Name) ?? 0) }] : [];
+    });
+  }, [summaries.value, health.value, maintenance.value]);
+  const rows = useMemo(
+    () =>
+      (all ?? []).filter((/** @type {Service} */ row) => {
+        const status = [STATUS[row.urgency].word, ...(row.Critical ? ["critical"] : []), ...(row.Warning ? ["warning"] : []), ...(row.Passing ? ["passing"] : [])];
+        return matches(terms, { text: [row.Name], tags: row.Tags, nodes: row.Nodes, status }) && (!expression || row.Name in (withMeta.value ?? {}));
+      }),
+    [all, text, withMeta.value],
+  );
+  const data = { ...summaries, error: summaries.error ?? health.error, value: all };
+
+  return html`<${Heading} title="Services" />
+    <${Show} data=${data} what="the services">
+      ${() => html`
+        <div class="tools">
+          <${Filter} label="Filter services" hint="Name, tag:v2, status:critical, node:n1, meta.team=shop" value=${text} change=${setText} />
+          <span class="soft">${text ? `${rows.length.toLocaleString("en")} of ` : ""}${count(all.length, "service")}</span>
+        </div>
+        ${rows.length > 0
+          ? html`<${Table} label="Services" rows=${rows} columns=${COLUMNS} rowKey=${nameOf} href=${hrefOf} sort="status" />`
+          : text
+            ? html`<${Empty} icon="search" title="No service matches">
+                <p><button type="button" class="button" onClick=${() => setText("")}>Clear the filter</button></p>
+              <//>`
+            : html`<${FirstService} />`}
+        ${all.length === 1 && all[0].Name === "consul" && !text && html`<${FirstService} />`}
+      `}
+    <//>`;
+}
+
+/** @param {Service} row */
+const nameOf = ({ Name }) => Name;
+/** @param {Service} row */
+const hrefOf = ({ Name }) => link`services/${Name}`;

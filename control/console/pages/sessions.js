@@ -1,0 +1,125 @@
+// @ts-check
+// Sessions and the locks that they hold.
+
+import { url, write } from "../lib/api.js";
+import { byName, count } from "../lib/format.js";
+import { page } from "../lib/kv.js";
+import { useData } from "../lib/live.js";
+import { go, link, useQuery } from "../lib/router.js";
+import { html } from "../lib/ui.js";
+import { Action } from "../parts/action.js";
+import { Icon } from "../parts/icon.js";
+import { Code, Empty, Filter, Heading, Properties, Show } from "../parts/page.js";
+import { Table } from "../parts/table.js";
+
+/**
+ * @typedef {{
+ *   ID: string, Name: string, Node: string, TTL: string, Behavior: string, LockDelay: number, NodeChecks: string[] | null,
+ *   ServiceChecks: { ID: string }[] | null, LockedKeys?: string[]
+ * }} Session
+ */
+
+/** Locks change with keys. @type {import("../lib/live.js").Topic[]} */
+const TOPICS = [["sessions"], ["kv"]];
+
+/** @param {{ params: Record<string, string> }} props */
+export default function Sessions({ params: { id } }) {
+  return id ? html`<${One} id=${id} />` : html`<${All} />`;
+}
+
+/** @param {Session} session */
+const nameOf = ({ Name, ID }) => Name || ID;
+
+function All() {
+  const data = useData("/v1/session/list?locks", TOPICS);
+  const [search, setSearch] = useQuery("q");
+  const columns = [
+    { key: "name", label: "Session", cell: nameOf, order: (/** @type {Session} */ a, /** @type {Session} */ b) => byName(nameOf(a), nameOf(b)) },
+    {
+      key: "locks",
+      label: "Locked keys",
+      cell: (/** @type {Session} */ { LockedKeys = [] }) => LockedKeys.map((key) => html`<a key=${key} href=${page(key)}><${Icon} name="lock" /> ${key}</a> `),
+      order: (/** @type {Session} */ a, /** @type {Session} */ b) => (b.LockedKeys?.length ?? 0) - (a.LockedKeys?.length ?? 0),
+    },
+    {
+      key: "node",
+      label: "Node",
+      cell: (/** @type {Session} */ { Node }) => html`<a href=${link`nodes/${Node}`}>${Node}</a>`,
+      order: (/** @type {Session} */ a, /** @type {Session} */ b) => byName(a.Node, b.Node),
+    },
+    { key: "ttl", label: "TTL", width: "7rem", kind: /** @type {const} */ ("medium"), cell: (/** @type {Session} */ { TTL }) => TTL || "None" },
+    { key: "id", label: "ID", kind: /** @type {const} */ ("wide"), cell: (/** @type {Session} */ { ID }) => html`<span class="mono">${ID}</span>` },
+  ];
+  return html`<${Heading} title="Sessions and locks" />
+    <${Show} data=${data} what="the sessions">
+      ${(/** @type {Session[]} */ sessions) => {
+        if (!sessions.length && !data.filtered) return html`<${None} />`;
+        const text = (/** @type {Session} */ { Name, ID, Node, LockedKeys = [] }) => [Name, ID, Node, ...LockedKeys].join(" ").toLowerCase();
+        const shown = sessions.filter((session) => text(session).includes(search.toLowerCase()));
+        return html`<div class="tools">
+            <${Filter} value=${search} change=${setSearch} hint="Name, key, node or ID" label="Filter the sessions" />
+            <span class="soft">${count(shown.length, "session")}</span>
+          </div>
+          <${Table} label="Sessions" rows=${shown} columns=${columns} sort="locks" rowKey=${(/** @type {Session} */ { ID }) => ID} href=${(/** @type {Session} */ { ID }) => link`sessions/${ID}`} />`;
+      }}
+    <//>`;
+}
+
+function None() {
+  return html`<${Empty} icon="lock" title="There are no sessions">
+    <p>A program that locks a key has a session, which ends when the program or its node does.</p>
+    <${Code} label="Run a command while holding a lock" text="callboard lock jobs/nightly ./job" />
+  <//>`;
+}
+
+/** @param {{ id: string }} props */
+function One({ id }) {
+  const data = useData(`${url`/v1/session/info/${id}`}?locks`, TOPICS);
+  /** @type {Session | undefined} */
+  const session = data.value?.[0];
+  return html`<${Heading} title=${session ? nameOf(session) : id} up=${{ label: "Sessions", href: link`sessions` }}>
+      ${session && html`<${Destroy} session=${session} />`}
+    <//>
+    <${Show} data=${data} what="this session">
+      ${() => {
+        if (!session) return html`<${Empty} icon="lock" title="This session has ended">Its locks were released, or their keys deleted.<//>`;
+        const checks = [...(session.NodeChecks ?? []), ...(session.ServiceChecks ?? []).map(({ ID }) => ID)];
+        return html`<div class="columns">
+          <section class="card">
+            <${Properties}
+              of=${{
+                ID: html`<span class="mono">${session.ID}</span>`,
+                Node: html`<a href=${link`nodes/${session.Node}`}>${session.Node}</a>`,
+                "Ends when": [...checks.map((check) => `the check ${check} is critical`), session.TTL && `it is not renewed for ${session.TTL}`].filter(Boolean).join(", or ") || "it is destroyed",
+                "Then its keys are": session.Behavior === "delete" ? "deleted" : "released",
+                "Locked again after": `${session.LockDelay / 1e9} s`,
+              }}
+            />
+          </section>
+          <section class="card">
+            <h2>Locked keys</h2>
+            ${session.LockedKeys?.length
+              ? html`<ul>${session.LockedKeys.map((key) => html`<li key=${key}><a href=${page(key)}>${key}</a></li>`)}</ul>`
+              : html`<p class="soft">None that may be read.</p>`}
+          </section>
+        </div>`;
+      }}
+    <//>`;
+}
+
+/** @param {{ session: Session }} props */
+function Destroy({ session }) {
+  const keys = session.LockedKeys ?? [];
+  const deletes = session.Behavior === "delete";
+  const run = async () => {
+    await write(url`/v1/session/destroy/${session.ID}`);
+    go(link`sessions`);
+  };
+  return html`<${Action} label="Destroy" danger title=${`Destroy the session ${nameOf(session)}`} run=${run} done="The session was destroyed">
+    ${keys.length
+      ? html`<p>${deletes ? `This deletes ${count(keys.length, "key")}:` : `This frees ${count(keys.length, "lock")}, which others can take after ${session.LockDelay / 1e9} s:`}</p>
+          <ul>${keys.map((key) => html`<li key=${key}><code>${key}</code></li>`)}</ul>`
+      : html`<p>It holds no lock.</p>`}
+    <p>The program that owns it is not stopped, and may go on as if it had the lock.</p>
+  <//>`;
+}

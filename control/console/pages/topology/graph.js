@@ -1,0 +1,45 @@
+// @ts-check
+// The picture of the calls: a button for each service, over lines that the table has in words.
+
+import { html } from "../../lib/ui.js";
+import { edgeKey, Errors, figure, latency, toneOf } from "../../parts/traffic.js";
+import { BOX, layout } from "./layout.js";
+
+/** @typedef {import("../../parts/traffic.js").Edge} Edge */
+
+/** More lines than these cannot be told apart. */
+const LINES_MAX = 40;
+
+/** @param {{ edges: Edge[], services: Edge[], focus: string, choose: (name: string) => void }} props */
+export function Graph({ edges, services, focus, choose }) {
+  const between = edges.filter(({ Caller, Service }) => Caller !== Service);
+  if (!between.length) return null;
+  const urgent = new Set(between.toSorted((a, b) => b.ErrorShare - a.ErrorShare || b.Rate - a.Rate).slice(0, LINES_MAX));
+  const drawn = between.filter((edge) => urgent.has(edge));
+  const { places, lines, width, height } = layout(drawn);
+  const most = Math.max(1, ...drawn.map(({ Rate }) => Rate));
+  return html`<figure class="card topology">
+    <div class="scroll">
+      <div class="graph" style=${{ width: `${width}px`, height: `${height}px` }}>
+        <svg width=${width} height=${height} aria-hidden="true">
+          <marker id="arrow" markerUnits="userSpaceOnUse" markerWidth="9" markerHeight="12" refX="1" refY="6" orient="auto-start-reverse"><path d="M0 0l9 6-9 6z" /></marker>
+          ${drawn.map((edge, at) => {
+            const { path, back } = lines[at];
+            return html`<path key=${edgeKey(edge)} class="${toneOf(edge.ErrorShare)} ${edge.Rate ? "" : "idle"}" d=${path} stroke-width=${1 + 3 * Math.sqrt(edge.Rate / most)} ...${{ [back ? "marker-start" : "marker-end"]: "url(#arrow)" }} />`;
+          })}
+        </svg>
+        ${[...places].sort(([, a], [, b]) => a.x - b.x || a.y - b.y).map(([name, { x, y }]) => {
+          const calls = services.find(({ Service }) => Service === name);
+          const style = { left: `${x}px`, top: `${y - BOX.height / 2}px`, width: `${BOX.width}px`, height: `${BOX.height}px` };
+          return html`<button key=${name} type="button" class=${toneOf(calls?.ErrorShare ?? 0)} style=${style} aria-pressed=${name === focus} onClick=${() => choose(name === focus ? "" : name)}>
+            <strong>${name}</strong>${calls?.ErrorShare ? html`<${Errors} share=${calls.ErrorShare} />` : calls?.Ejected ? html`<span class="status warning">${calls.Ejected} ejected</span>` : null}
+            <small>${calls ? `${figure(calls.Rate)}/s${calls.P99Ms === null ? "" : ` · p99 ${latency(calls.P99Ms)}`}` : "No callers"}</small>
+          </button>`;
+        })}
+      </div>
+    </div>
+    <figcaption class="soft">
+      ${between.length > drawn.length && `The ${drawn.length} of ${between.length} lines with most errors and calls. `}Thicker lines carry more calls. Press a service to see only its calls.
+    </figcaption>
+  </figure>`;
+}

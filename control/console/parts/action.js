@@ -1,0 +1,107 @@
+// @ts-check
+// Actions: a button, a dialog that says what will happen, and the refusal of the server if there is one.
+
+import { readOnly, Refused } from "../lib/api.js";
+import { refresh } from "../lib/live.js";
+import { html, useEffect, useId, useRef, useState } from "../lib/ui.js";
+import { notify } from "./notice.js";
+
+/**
+ * A button that opens a dialog.
+ * @param {{
+ *   label: string, title: string, children: any, run: () => Promise<unknown>, done?: string,
+ *   confirm?: string, danger?: boolean, disabled?: boolean, why?: string, wide?: boolean, kind?: string
+ * }} props
+ * `children` say what will happen, and may have fields; `run` does it and may throw; `done` is shown afterwards;
+ * `why` explains a disabled button; `confirm` is the word on the button of the dialog
+ */
+export function Action({ label, title, children, run, done, confirm = label, danger = false, disabled = false, why, wide = false, kind = "" }) {
+  const [open, setOpen] = useState(false);
+  const off = readOnly.value || disabled;
+  const reason = readOnly.value ? "The console is in read-only mode" : disabled ? why : undefined;
+  return html`<button type="button" class="button ${kind}" disabled=${off} title=${reason} onClick=${() => setOpen(true)}>${label}</button>
+    ${open &&
+    html`<${Confirm} title=${title} confirm=${confirm} danger=${danger} wide=${wide} run=${run} done=${done} close=${() => setOpen(false)}>
+      ${children}
+    <//>`}`;
+}
+
+/**
+ * A dialog that confirms an action.
+ * @param {{ title: string, children: any, run: () => Promise<unknown>, close: () => void, done?: string, confirm: string, danger?: boolean, wide?: boolean }} props
+ */
+export function Confirm({ title, children, run, close, done, confirm, danger = false, wide = false }) {
+  const [busy, setBusy] = useState(false);
+  const [problem, setProblem] = useState(/** @type {Error | null} */ (null));
+  const submit = async (/** @type {Event} */ event) => {
+    event.preventDefault();
+    // A dialog may have another one inside.
+    event.stopPropagation();
+    if (busy) return;
+    setBusy(true);
+    setProblem(null);
+    try {
+      await run();
+      close();
+      refresh();
+      if (done) notify(done);
+    } catch (error) {
+      setProblem(/** @type {Error} */ (error));
+      setBusy(false);
+    }
+  };
+  return html`<${Dialog} title=${title} close=${close} wide=${wide}>
+    <form onSubmit=${submit}>
+      <div class="dialog-body">${children}</div>
+      ${problem && html`<${Problem} error=${problem} />`}
+      <div class="buttons">
+        <button type="button" class="button" onClick=${close}>Cancel</button>
+        <button type="submit" class="button ${danger ? "danger" : "primary"}" disabled=${busy}>${busy ? "Working …" : confirm}</button>
+      </div>
+    </form>
+  <//>`;
+}
+
+/**
+ * A modal dialog. Escape and a click outside close it.
+ * @param {{ title: string, children: any, close: () => void, wide?: boolean }} props
+ */
+export function Dialog({ title, children, close, wide = false }) {
+  const dialog = useRef(/** @type {HTMLDialogElement | null} */ (null));
+  const id = useId();
+  useEffect(() => {
+    const before = document.activeElement;
+    dialog.current?.showModal();
+    return () => {
+      if (before instanceof HTMLElement) before.focus();
+    };
+  }, []);
+  return html`<dialog
+    ref=${dialog}
+    class=${wide ? "wide" : ""}
+    aria-labelledby=${id}
+    onCancel=${(/** @type {Event} */ event) => {
+      event.preventDefault();
+      close();
+    }}
+    onMouseDown=${(/** @type {MouseEvent} */ event) => event.target === dialog.current && close()}
+  >
+    <div class="dialog">
+      <h2 id=${id}>${title}</h2>
+      ${children}
+    </div>
+  </dialog>`;
+}
+
+/**
+ * What went wrong, in the server's words.
+ * @param {{ error: Error }} props
+ */
+export function Problem({ error }) {
+  const denied = error instanceof Refused && error.status === 403;
+  return html`<div class="problem" role="alert">
+    <strong>${denied ? "Not permitted" : "Not done"}</strong>
+    <span>${error.message}</span>
+    ${denied && html`<span>A token with this permission can be entered at the top right.</span>`}
+  </div>`;
+}

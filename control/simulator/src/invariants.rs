@@ -1,0 +1,69 @@
+//! What must hold after every step, that is whenever all tasks wait and time is about to pass.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use callboard_control::registry::Registry;
+use callboard_proto::Index;
+use callboard_proto::text::Text;
+
+use crate::history::{KEYS, value};
+use crate::node::{Node, Process};
+use crate::system::elapsed;
+
+#[derive(Default)]
+pub(crate) struct Invariants {
+    nodes: Vec<Observed>,
+    /// The keys and sessions at each index that a registry has shown.
+    contents: BTreeMap<Index, ([u64; KEYS.len()], Vec<Text>)>,
+    /// For each session, the index of its creation and the time until which its holder may rely on it.
+    pub(crate) leases: BTreeMap<Text, (Index, Duration)>,
+    pub(crate) steps: u64,
+}
+
+struct Observed {
+    node: Arc<Node>,
+    /// The process at the last step, and the index of its registry.
+    last: Option<(Arc<Process>, Index)>,
+    /// The last term in which the node led.
+    led: u64,
+}
+
+impl Invariants {
+    pub(crate) fn observe(&mut self, node: &Arc<Node>) {
+        self.nodes.push(Observed { node: node.clone(), last: None, led: 0 });
+    }
+
+    pub(crate) fn check(&mut self) {
+        self.steps += 1;
+        for Observed { node, last, led } in &mut self.nodes {
+            let Some(process) = node.process() else { continue };
+            let (name, registry) = (&node.name, process.cluster.registry());
+            let term = process.cluster.leadership().borrow().term;
+            assert!(term >= *led, "{name} led in term {led}, and is back in term {term}");
+            if process.cluster.is_leader() {
+                *led = term;
+            }
+            let index = registry.index();
+            let before = last.replace((process.clone(), index)).filter(|(last, _)| Arc::ptr_eq(last, &process));
+            match before {
+                Some((_, before)) if before == index => continue,
+                Some((_, before)) => assert!(before < index, "the index of {name} went from {before} to {index}"),
+                None => {}
+            }
+            assert!(*process.watched.lock() == value(&registry, KEYS[0]), "a blocked reader of {name} was not woken");
+            let content = content(&registry);
+            let known = self.contents.entry(index).or_insert_with(|| content.clone());
+            assert!(*known == content, "two registries differ at index {index}\n{name} has {content:?}, not {known:?}");
+            for (id, (created, until)) in &self.leases {
+                let has_ended = index >= *created && registry.session(id).is_none();
+                assert!(!has_ended || elapsed() >= *until, "session {id} ended before its TTL, at {until:?}");
+            }
+        }
+    }
+}
+
+fn content(registry: &Registry) -> ([u64; KEYS.len()], Vec<Text>) {
+    (KEYS.map(|key| value(registry, key)), registry.sessions().map(|session| session.id.clone()).collect())
+}

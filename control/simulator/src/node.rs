@@ -1,0 +1,196 @@
+//! A simulated host: starts a server, and starts it again when it has died.
+//!
+//! From its death on, a process reaches neither disk nor network nor clients; its tasks are then shut down.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use callboard_consensus::{Options, Role};
+use callboard_control::cluster::{
+    self, BootstrapMode, Cluster, ClusterOptions, GossipOptions, GossipSockets, HeartbeatOutcome, Keyring,
+    KeyringOptions, LeaderMemory, PresenceId, retry_join,
+};
+use callboard_control::registry::{AutopilotSettings, Topic};
+use callboard_control::session::{self, SessionSettings, Sessions};
+use callboard_proto::{CheckId, NodeName};
+use parking_lot::Mutex;
+use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
+use tracing::info;
+
+use crate::disk::{Disk, Mount};
+use crate::history::{KEYS, value};
+use crate::network::{Interface, Network};
+
+/// What all servers of a run share.
+pub(crate) struct Setup {
+    pub(crate) network: Arc<Network>,
+    pub(crate) size: u8,
+    pub(crate) consensus: Options,
+}
+
+pub(crate) struct Node {
+    pub(crate) name: NodeName,
+    pub(crate) ip: IpAddr,
+    pub(crate) disk: Arc<Mutex<Disk>>,
+    /// What follows the next death.
+    pub(crate) outage: Mutex<Outage>,
+    process: Mutex<Option<Arc<Process>>>,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Outage {
+    pub(crate) length: Duration,
+    pub(crate) effect: Effect,
+    /// The number of changes of the disk after which the next process loses power, most likely during its start.
+    pub(crate) again_after: Option<u32>,
+}
+
+/// What an outage does to the disk.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) enum Effect {
+    None,
+    #[default]
+    PowerLoss,
+    Damage,
+}
+
+/// A running server.
+pub(crate) struct Process {
+    pub(crate) cluster: Cluster,
+    pub(crate) sessions: Sessions,
+    pub(crate) dead: CancellationToken,
+    /// The value of the first key as a blocked reader last saw it.
+    pub(crate) watched: Mutex<u64>,
+}
+
+fn ip(number: u8) -> IpAddr {
+    IpAddr::from([192, 0, 2, number])
+}
+
+impl Node {
+    pub(crate) fn start(number: u8, setup: &Arc<Setup>) -> Arc<Node> {
+        let name = NodeName::parse(&format!("s{number}")).expect("it is a name");
+        let (disk, outage, process) = Default::default();
+        let node = Arc::new(Node { name, ip: ip(number), disk, outage, process });
+        tokio::spawn(node.clone().supervise(setup.clone()));
+        node
+    }
+
+    /// The server, if it runs.
+    pub(crate) fn process(&self) -> Option<Arc<Process>> {
+        self.process.lock().clone().filter(|process| !process.dead.is_cancelled())
+    }
+
+    async fn supervise(self: Arc<Self>, setup: Arc<Setup>) {
+        loop {
+            let dead = CancellationToken::new();
+            let reason = match Box::pin(Cluster::start(self.options(&setup, &dead))).await {
+                Ok(cluster) => self.serve(cluster, &setup, &dead).await,
+                Err(error) => format!("{:#}", anyhow::Error::from(error)),
+            };
+            let is_expected = dead.is_cancelled() || reason.contains(&std::io::ErrorKind::StorageFull.to_string());
+            assert!(is_expected, "{} stopped: {reason}", self.name);
+            dead.cancel();
+            let outage = std::mem::take(&mut *self.outage.lock());
+            info!(node = %self.name, ?outage, reason, "down");
+            match outage.effect {
+                Effect::None => {}
+                Effect::PowerLoss => self.disk.lock().lose_power(),
+                Effect::Damage => self.disk.lock().damage(),
+            }
+            sleep(outage.length).await;
+            let mut disk = self.disk.lock();
+            (disk.dies_after, disk.is_full) = (outage.again_after, false);
+        }
+    }
+
+    /// Returns why the server ended.
+    async fn serve(&self, cluster: Cluster, setup: &Setup, dead: &CancellationToken) -> String {
+        info!(node = %self.name, id = cluster.node_id(), "up");
+        let sessions = Sessions::new(cluster.clone(), SessionSettings { ttl_min: Duration::ZERO });
+        tokio::spawn(session::watch(sessions.clone(), dead.clone()));
+        let others = (1..=setup.size).map(ip).filter(|ip| *ip != self.ip).map(|ip| ip.to_string()).collect();
+        tokio::spawn(retry_join(cluster.clone(), others, Duration::from_secs(1), None, dead.clone()));
+        let process = Arc::new(Process { cluster: cluster.clone(), sessions, dead: dead.clone(), watched: 0.into() });
+        cluster.set_leader_memory(&(process.clone() as Arc<dyn LeaderMemory>));
+        *self.process.lock() = Some(process.clone());
+        let (mut status, mut key) = (cluster.subscribe(), cluster.hub().subscribe(&[Topic::Key(KEYS[0].into())]));
+        loop {
+            *process.watched.lock() = value(&cluster.registry(), KEYS[0]);
+            tokio::select! {
+                () = dead.cancelled() => break,
+                _ = status.wait_for(|status| status.role == Role::Stopped) => break,
+                () = key.changed() => {}
+            }
+        }
+        let reason = cluster.stop_reason().or(cluster.status().fatal).unwrap_or_default();
+        tokio::spawn(async move { cluster.shutdown().await });
+        reason
+    }
+
+    fn options(&self, setup: &Setup, dead: &CancellationToken) -> ClusterOptions {
+        let interface = Interface { network: setup.network.clone(), ip: self.ip, dead: dead.clone() };
+        let network = cluster::Network {
+            rpc: interface.listen(8300),
+            gossip: GossipSockets {
+                udp: interface.receive(8301),
+                tcp: interface.listen(8301),
+                dialer: Arc::new(interface),
+            },
+            tls: None,
+            connections_per_address: 1024,
+            keyring: Keyring::open(KeyringOptions::default()).expect("there is no key to be wrong"),
+            advertise: self.ip,
+            name: self.name.clone(),
+            node_id: None,
+            datacenter: "dc1".to_owned(),
+            wan_port: 8302,
+            server: true,
+            observer: false,
+            gossip_options: GossipOptions { failed_retention: Duration::from_secs(3600), coordinates: false },
+        };
+        let mount = Mount { disk: self.disk.clone(), dead: dead.clone() };
+        let stabilization = Duration::from_millis(200);
+        ClusterOptions {
+            data_dir: None,
+            consensus: Options { folder: Some(Arc::new(mount)), ..setup.consensus.clone() },
+            bootstrap: if setup.size == 1 { BootstrapMode::Alone } else { BootstrapMode::Expect(setup.size.into()) },
+            network,
+            leader_wait: Duration::from_secs(7),
+            raft_multiplier: 1,
+            autopilot: AutopilotSettings { cleanup: false, stabilization, ..AutopilotSettings::default() },
+        }
+    }
+}
+
+impl Process {
+    /// The answer to a request, unless it is an error, comes too late, or the process dies before.
+    pub(crate) async fn answer<T>(
+        &self,
+        within: Duration,
+        request: impl Future<Output = Result<T, cluster::Error>>,
+    ) -> Option<T> {
+        tokio::select! {
+            biased;
+            () = self.dead.cancelled() => None,
+            answer = tokio::time::timeout(within, request) => answer.ok()?.ok(),
+        }
+    }
+}
+
+/// The simulation has no health checks.
+impl LeaderMemory for Process {
+    fn renew_session(&self, session: &str) -> bool {
+        self.sessions.renew_local(session).is_some()
+    }
+
+    fn heartbeat(&self, _: &NodeName, _: &CheckId, _: Option<PresenceId>) -> HeartbeatOutcome {
+        HeartbeatOutcome::Unknown
+    }
+
+    fn presence_lost(&self, _: PresenceId) {}
+
+    fn checks_registered(&self, _: &NodeName, _: &[CheckId]) {}
+}

@@ -1,0 +1,127 @@
+//! One run: a cluster forms, serves clients under faults, and must recover. Every panic is a finding.
+
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Result;
+use callboard_consensus::Options;
+use parking_lot::Mutex;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep};
+use tracing::info;
+use tracing_subscriber::fmt::time::uptime;
+
+use crate::clients::Clients;
+use crate::faults::Faults;
+use crate::history::KEYS;
+use crate::invariants::Invariants;
+use crate::node::{Node, Process, Setup};
+use crate::system::{self, elapsed, millis};
+
+/// The number of faults in a run.
+const FAULTS: usize = 10;
+/// How long a cluster without faults may take to serve at every server.
+const RECOVERY_MAX: Duration = Duration::from_secs(60);
+/// The real time after which a run counts as an endless loop.
+const RUN_MAX: Duration = Duration::from_secs(120);
+
+/// Runs a seed and ends the process. `log` is a filter for the log.
+pub(crate) fn run(seed: u64, log: Option<String>) -> Result<ExitCode> {
+    std::panic::set_hook(Box::new(|panic| {
+        let place = panic.location().map(ToString::to_string).unwrap_or_default();
+        eprintln!("{}\n  after {:?}, in {place}", panic.payload_as_str().unwrap_or("a panic"), elapsed());
+        std::process::exit(1);
+    }));
+    // Here, because its hash maps would use up random numbers of the run.
+    let filter = log.map(tracing_subscriber::EnvFilter::try_new).transpose()?;
+    std::thread::Builder::new().stack_size(16 << 20).spawn(move || {
+        system::simulate(seed);
+        if let Some(filter) = filter {
+            tracing_subscriber::fmt().with_env_filter(filter).with_ansi(false).with_timer(uptime()).init();
+        }
+        let (invariants, start) = (Arc::new(Mutex::new(Invariants::default())), Instant::now());
+        let checked = invariants.clone();
+        let mut runtime = tokio::runtime::Builder::new_current_thread();
+        runtime.enable_time().start_paused(true);
+        runtime.on_thread_park(move || checked.lock().check());
+        runtime.on_thread_unpark(move || system::set_elapsed(start.elapsed()));
+        let runtime = runtime.build().expect("it needs nothing of the system");
+        let answers = runtime.block_on(scenario(&invariants));
+        println!("no finding in {} steps, {answers} answers and {:?}", invariants.lock().steps, elapsed());
+        std::process::exit(0);
+    })?;
+    std::thread::sleep(RUN_MAX);
+    anyhow::bail!("the run does not end")
+}
+
+/// Returns the number of answers that clients got.
+async fn scenario(invariants: &Arc<Mutex<Invariants>>) -> usize {
+    // Small limits, so that a short run fills segments, reads from the disk, purges, and sends checkpoints.
+    let consensus = Options {
+        checkpoint_every: fastrand::u64(1..20),
+        segment_bytes: fastrand::u64(200..4000),
+        tail_entries_max: fastrand::usize(..30),
+        ..Options::default()
+    };
+    let size = [1, 3, 3, 3, 3, 3, 3, 5][fastrand::usize(..8)];
+    let setup = Arc::new(Setup { network: Arc::default(), size, consensus });
+    let nodes: Vec<Arc<Node>> = (1..=size).map(|number| Node::start(number, &setup)).collect();
+    nodes.iter().for_each(|node| invariants.lock().observe(node));
+    let clients = Clients::default();
+    until_all(&nodes, "does not accept its first write", async |at| clients.write(at, KEYS[0]).await).await;
+
+    let mut load = JoinSet::new();
+    for node in &nodes {
+        load.spawn(clients.clone().run(node.clone(), true));
+        load.spawn(clients.clone().run(node.clone(), false));
+    }
+    load.spawn(clients.clone().hold_sessions(nodes.clone(), invariants.clone()));
+    let faults = Faults::new(nodes.clone(), setup.network.clone());
+    for _ in 0..FAULTS {
+        faults.cause().await;
+        // Some faults hit what the last one has started.
+        sleep(millis(if fastrand::u8(..3) == 0 { 0..20 } else { 100..1600 })).await;
+    }
+    info!("the faults end");
+    faults.heal();
+    tokio::spawn(faults.restart_removed());
+    clients.stop.cancel();
+    load.join_all().await;
+
+    for key in KEYS {
+        until_all(&nodes, "does not answer reads again", async |at| clients.read(at, key).await).await;
+    }
+    until_all(&nodes, "does not accept writes again", async |at| clients.write(at, KEYS[0]).await).await;
+    let is_whole = async |at: &Process| {
+        let status = at.cluster.status();
+        status.settled && status.voters.len() == nodes.len() && !at.cluster.is_repairing()
+    };
+    until_all(&nodes, "does not return to a cluster in which all vote", is_whole).await;
+    let is_equal = async |at: &Process| nodes[0].process().is_some_and(|first| checkpoint(&first) == checkpoint(at));
+    until_all(&nodes, "keeps another registry than the first server", is_equal).await;
+    clients.history.lock().check()
+}
+
+/// Waits until something has held at each server.
+async fn until_all(nodes: &[Arc<Node>], failure: &str, holds: impl AsyncFn(&Process) -> bool) {
+    let deadline = Instant::now() + RECOVERY_MAX;
+    for node in nodes {
+        loop {
+            let process = node.process();
+            if let Some(process) = &process
+                && holds(process).await
+            {
+                break;
+            }
+            assert!(Instant::now() < deadline, "{} {failure}\n{:?}", node.name, process.map(|at| at.cluster.status()));
+            sleep(Duration::from_millis(100)).await;
+        }
+    }
+}
+
+fn checkpoint(of: &Process) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    of.cluster.registry().write_to(&mut bytes).expect("memory can be written");
+    bytes
+}

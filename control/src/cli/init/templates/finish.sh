@@ -1,0 +1,19 @@
+#!/bin/sh
+# Waits for the cluster, and creates the token with which its servers answer DNS queries. It can be run again.
+set -eu
+cd "$(dirname "$0")"
+. ./env.sh
+create() {{
+  callboard acl token read -accessor-id {accessor} >/dev/null 2>&1 ||
+    callboard acl token create -description DNS -templated-policy builtin/dns \
+      -accessor {accessor} -secret {secret} >/dev/null
+}}
+end=$(($(date +%s) + 60))
+until said=$(create 2>&1); do
+  if [ "$(date +%s)" -ge "$end" ]; then
+    echo "$said" >&2
+    exit 1
+  fi
+  sleep 1
+done
+echo "The cluster is ready"

@@ -1,0 +1,18 @@
+//! `nodes`, `checks`, `events`, and the commands of `services` that Consul does not have: what is registered, how healthy it
+//! is, and what changed.
+//!
+//! `model` reads the catalog, `rows` makes rows of it, `view` prints them once or after each change, and `history` prints the
+//! change log. `instance` changes an instance at the place that keeps it registered.
+
+pub(super) mod checks;
+pub(super) mod events;
+mod follow;
+mod history;
+mod instance;
+mod listing;
+mod maintenance;
+mod model;
+pub(super) mod nodes;
+mod rows;
+pub(super) mod services;
+mod view;

@@ -1,0 +1,7 @@
+//! `top`: rates, errors and latency of calls, as SDKs and sidecars report them.
+
+mod command;
+mod display;
+mod screen;
+
+pub(super) use command::{Top, run};

@@ -1,0 +1,125 @@
+//! The journal of the local state: a file that records are appended to, by a thread that syncs once for all that wait.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::FileExt as _;
+use std::path::PathBuf;
+use std::sync::mpsc;
+
+use tokio::sync::oneshot;
+use tracing::warn;
+
+use super::record::{Contents, Record};
+use crate::private_files;
+
+/// The file is compacted when it has grown by this factor, and to at least this many bytes.
+const GROWTH: u64 = 4;
+const COMPACT_MIN: u64 = 1 << 20;
+
+/// What a record survives once it is acknowledged.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Survives {
+    Kill,
+    PowerFailure,
+}
+
+/// The handle. The thread ends with it.
+pub(super) struct Journal(mpsc::Sender<Append>);
+
+/// Lines that wait. Each belongs to a request that waits too, which bounds the queue.
+struct Append {
+    lines: Vec<u8>,
+    survives: Survives,
+    done: oneshot::Sender<io::Result<()>>,
+}
+
+impl Journal {
+    /// Continues a file after its first `length` bytes.
+    pub(super) fn open(path: PathBuf, length: u64) -> io::Result<Journal> {
+        let (sender, queue) = mpsc::channel();
+        let mut writer = Writer { path, file: None, length, compact_at: COMPACT_MIN };
+        std::thread::Builder::new().name("local-state".into()).spawn(move || {
+            while let Ok(first) = queue.recv() {
+                writer.append(std::iter::once(first).chain(queue.try_iter()).collect());
+            }
+        })?;
+        Ok(Journal(sender))
+    }
+
+    /// Appends records, in the order of the calls, whether or not the result is awaited.
+    pub(super) fn append(
+        &self,
+        records: &[Record],
+        survives: Survives,
+    ) -> impl Future<Output = io::Result<()>> + use<> {
+        let mut lines = Vec::new();
+        records.iter().for_each(|record| record.append_to(&mut lines));
+        let (done, result) = oneshot::channel();
+        // Without the thread, `done` is dropped, which the result shows.
+        let _ = self.0.send(Append { lines, survives, done });
+        async { result.await.map_err(io::Error::other)? }
+    }
+}
+
+struct Writer {
+    path: PathBuf,
+    /// `None` after a failure, which may have left a part of a line.
+    file: Option<File>,
+    length: u64,
+    compact_at: u64,
+}
+
+impl Writer {
+    fn append(&mut self, group: Vec<Append>) {
+        let lines = group.iter().map(|append| &append.lines[..]).collect::<Vec<_>>().concat();
+        let (unsynced, synced): (Vec<_>, Vec<_>) = group.into_iter().partition(|one| one.survives == Survives::Kill);
+        let written = self.write(&lines);
+        answer(unsynced, written.as_ref().err());
+        if !synced.is_empty() {
+            answer(synced, written.and_then(File::sync_data).as_ref().err());
+        }
+        if self.length >= self.compact_at {
+            if let Err(error) = self.compact() {
+                warn!(error = &error as &dyn std::error::Error, "could not compact the local state; retrying later");
+            }
+            self.compact_at = COMPACT_MIN.max(self.length * GROWTH);
+        }
+    }
+
+    fn write(&mut self, lines: &[u8]) -> io::Result<&File> {
+        let file = match self.file.take() {
+            Some(file) => file,
+            None => {
+                let file = File::options().write(true).open(&self.path)?;
+                // A compacted file is shorter.
+                self.length = self.length.min(file.metadata()?.len());
+                file.set_len(self.length)?;
+                file
+            }
+        };
+        file.write_all_at(lines, self.length)?;
+        self.length += lines.len() as u64;
+        Ok(self.file.insert(file))
+    }
+
+    fn compact(&mut self) -> io::Result<()> {
+        let contents = Contents::parse(&fs::read(&self.path)?);
+        if contents.damaged > 0 {
+            return Err(io::Error::other("the journal is damaged; the next start repairs it"));
+        }
+        let lines = contents.lines();
+        self.file = None;
+        private_files::replace(&self.path, &lines)?;
+        self.length = lines.len() as u64;
+        Ok(())
+    }
+}
+
+fn answer(group: Vec<Append>, error: Option<&io::Error>) {
+    for append in group {
+        let result = error.map_or(Ok(()), |error| Err(io::Error::new(error.kind(), error.to_string())));
+        if let Err(Err(error)) = append.done.send(result) {
+            warn!(error = &error as &dyn std::error::Error, "could not write to the local state");
+        }
+    }
+}

@@ -1,0 +1,77 @@
+//! The lines of the journal, and the state that they lead to. Pure.
+//!
+//! A line is the XXH3-64 of its record in 16 hexadecimal digits, a space, and the record as JSON. So damage costs the
+//! records that it touches and no others.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use twox_hash::XxHash3_64;
+
+use super::attempt::{Attempt, AttemptId};
+use super::entry::{Entry, Key};
+
+/// A change of the local state.
+#[derive(Serialize, Deserialize)]
+pub(super) enum Record {
+    /// The present state of an entry; none removes it.
+    Entry(Key, Option<Entry>),
+    /// A write of the registry begins.
+    Begin(AttemptId, Attempt),
+    /// Its result is stored.
+    End(AttemptId),
+}
+
+impl Record {
+    pub(super) fn append_to(&self, lines: &mut Vec<u8>) {
+        let json = serde_json::to_vec(self).expect("records are plain data and always encode");
+        lines.extend_from_slice(checksum(&json).as_bytes());
+        lines.extend_from_slice(&json);
+        lines.push(b'\n');
+    }
+
+    fn parse(line: &[u8]) -> Option<Record> {
+        let (sum, json) = line.strip_suffix(b"\n")?.split_at_checked(17)?;
+        (sum == checksum(json).as_bytes()).then(|| serde_json::from_slice(json).ok())?
+    }
+}
+
+fn checksum(json: &[u8]) -> String {
+    format!("{:016x} ", XxHash3_64::oneshot(json))
+}
+
+/// What records lead to.
+#[derive(Default)]
+pub(super) struct Contents {
+    pub(super) entries: BTreeMap<Key, Entry>,
+    /// The writes that have not ended.
+    pub(super) attempts: BTreeMap<AttemptId, Attempt>,
+    /// How many lines could not be read.
+    pub(super) damaged: usize,
+}
+
+impl Contents {
+    /// Reads lines. An incomplete last one is a write that was never acknowledged.
+    pub(super) fn parse(lines: &[u8]) -> Contents {
+        let mut contents = Contents::default();
+        for line in lines.split_inclusive(|byte| *byte == b'\n').filter(|line| line.ends_with(b"\n")) {
+            match Record::parse(line) {
+                Some(Record::Entry(key, Some(entry))) => drop(contents.entries.insert(key, entry)),
+                Some(Record::Entry(key, None)) => drop(contents.entries.remove(&key)),
+                Some(Record::Begin(id, attempt)) => drop(contents.attempts.insert(id, attempt)),
+                Some(Record::End(id)) => drop(contents.attempts.remove(&id)),
+                None => contents.damaged += 1,
+            }
+        }
+        contents
+    }
+
+    /// The fewest lines that lead here.
+    pub(super) fn lines(&self) -> Vec<u8> {
+        let entries = self.entries.iter().map(|(key, entry)| Record::Entry(key.clone(), Some(entry.clone())));
+        let attempts = self.attempts.iter().map(|(id, attempt)| Record::Begin(*id, attempt.clone()));
+        let mut lines = Vec::new();
+        entries.chain(attempts).for_each(|record| record.append_to(&mut lines));
+        lines
+    }
+}

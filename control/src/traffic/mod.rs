@@ -1,0 +1,12 @@
+//! Who calls whom, by the summaries that SDKs and sidecars send.
+//!
+//! The leader keeps the last summary of each process in memory. Nothing goes through the log: a new leader has the whole
+//! picture after one round of summaries. Time is an argument.
+
+mod report;
+mod table;
+#[cfg(test)]
+mod tests;
+
+pub(crate) use report::{Figures, Selection, TrafficReport, report};
+pub(crate) use table::{TrafficTable, validate};
