@@ -47,6 +47,9 @@ const WEB: &str = r#"{"Name": "web", "Port": 80, "Check": {"TTL": "1h", "CheckID
 const COORDINATE: &str =
     r#"{"Node": "n1", "Coord": {"Vec": [0, 0, 0, 0, 0, 0, 0, 0], "Error": 1, "Adjustment": 0, "Height": 1e-5}}"#;
 
+const TRAFFIC: &str = r#"{"Caller": "web", "Process": "p", "PeriodMs": 5000,
+    "Services": [{"Service": "web", "Calls": 5}, {"Service": "db", "Calls": 5}]}"#;
+
 /// Method, path, body and permission.
 pub(crate) const TABLE: &[(&str, &str, &str, Needs)] = &[
     // Keys.
@@ -76,6 +79,13 @@ pub(crate) const TABLE: &[(&str, &str, &str, Needs)] = &[
     ("GET", "/v1/health/state/any", "", Rows("web-ttl", "db-check")),
     ("GET", "/v1/catalog/gateway-services/web-gone", "", Rows(r#""Name":"web""#, r#""db""#)),
     ("GET", "/v1/health/ingress/web", "", Rows("[]", r#""db""#)),
+    ("GET", "/v1/resolve/web", "", Read(r#"'service:read' on "web""#)),
+    // Traffic summaries.
+    ("PUT", "/v1/traffic", TRAFFIC, Write(r#"'service:write' on "web""#)),
+    ("GET", "/v1/traffic", "", Rows(r#""web""#, r#""db""#)),
+    // Recent changes.
+    ("GET", "/v1/changes", "", Rows(r#""a/1""#, r#""b/1""#)),
+    ("GET", "/v1/changes/topics", "", KnownToken),
     // Endpoints of the web interface, and of cluster peering.
     ("GET", "/v1/internal/ui/nodes", "", Rows(r#""n1""#, r#""n2""#)),
     ("GET", "/v1/internal/ui/node/n1", "", Rows(r#""web-2""#, r#""consul""#)),
@@ -281,4 +291,5 @@ pub(crate) const EXEMPT: &[(&str, &str, &str)] = &[
     ("POST", "/v1/acl/login", "the bearer token in the body proves the identity of the caller"),
     ("POST", "/v1/acl/logout", "deletes the caller's own token if a login created it"),
     ("GET", "/v1/acl/token/self", "a token can always read itself"),
+    ("GET", "/v1/agent/presence", "it has an effect only through a heartbeat, which needs a permission"),
 ];

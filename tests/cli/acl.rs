@@ -97,7 +97,7 @@ fn policies_are_created_read_updated_and_deleted() {
     let wrong = run_as(&node, MANAGEMENT, r#"acl policy create -name x -rules 'wings "" { policy = "read" }'"#);
     assert!(wrong.code == 1 && wrong.stderr.contains("wings"), "{wrong:?}");
     check_contains(&manage(&node, "acl policy delete -name agents"), &["deleted successfully"]);
-    assert_eq!(run_as(&node, MANAGEMENT, "acl policy read -name agents").code, 4);
+    assert_eq!(run_as(&node, MANAGEMENT, "acl policy read -name agents").code, 3);
 }
 
 #[test]

@@ -19,7 +19,7 @@ fn each_kind_of_error_has_an_exit_code() {
         ("kv put -acquire a", 2, 1),
         ("kv nope", 2, 1),
         ("peering list", 2, 1),
-        ("connect envoy -sidecar-for web", 2, 1),
+        ("connect envoy -sidecar-for web", 3, 1),
         ("kv get -nope a", 2, 1),
         ("kv get -http-addr=127.0.0.1:1 a", 6, 1),
         ("members -http-addr 127.0.0.1:1", 6, 1),

@@ -5,6 +5,7 @@
 
 mod acl;
 mod basics;
+mod completion;
 mod doctor;
 mod exec;
 mod exit_codes;
@@ -12,10 +13,15 @@ mod facade;
 mod lock;
 mod mesh;
 mod migrate;
+mod mistakes;
 mod nodes;
 mod operators;
 mod page;
 mod resolve;
 mod run;
+mod shop;
 mod status;
+mod tasks;
+mod terminal;
+mod top;
 mod watch;

@@ -69,7 +69,10 @@ fn keyring_replaces_the_gossip_key_at_runtime() {
     assert_eq!(run(&node, &format!("keyring -install {key}")).code, 0);
     assert_eq!(run(&node, &format!("keyring -use {key}")).code, 0);
     let listed = run(&node, "keyring -list").stdout;
-    assert!(listed.contains(&key), "{listed}");
+    // One node is in both pools of Consul's clients.
+    for line in ["WAN:", "dc1 (LAN):", &format!("  {key} [1/1]")] {
+        assert!(listed.lines().any(|it| it == line), "{line}: {listed}");
+    }
     let used = run(&node, &format!("keyring -remove {key}"));
     assert!(used.code == 1 && used.stderr.contains("primary"), "{used:?}");
     let old = listed.split_whitespace().find(|word| word.ends_with('=') && *word != key).expect("the other key");

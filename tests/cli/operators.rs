@@ -1,4 +1,4 @@
-//! Operators' commands: config entries, snapshots, debug archives, autopilot, completion, and Unix sockets.
+//! Operators' commands: config entries, snapshots, debug archives, autopilot, and Unix sockets.
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpStream};
@@ -94,16 +94,6 @@ fn autopilot_settings_are_shown_and_changed_one_at_a_time() {
     let state = lines("operator autopilot state");
     for expect in ["Healthy = true", "FailureTolerance = 0", "Status = leader", "NodeType = voter"] {
         assert!(state.contains(expect), "{expect} in {state}");
-    }
-}
-
-#[test]
-fn completion_prints_a_shell_script() {
-    let node = Node::dev();
-    let script = run(&node, "completion bash").stdout;
-    assert!(script.contains("callboard") && script.contains("complete "), "{script}");
-    for command in ["status", "doctor", "resolve", "kv__subcmd__tree"] {
-        assert!(script.contains(&format!("callboard__subcmd__{command})")), "{command} in {script}");
     }
 }
 

@@ -21,7 +21,12 @@ const LINES: &[(&str, &str)] = &[
     ("", "completion tcsh"),
     ("", "exec -wait=1s uptime"),
     ("", "exec -tag=v1 uptime"),
+    ("", "data-dir downgrade {folder}"),
+    ("", "data-dir truncate {folder}"),
     ("", "keygen"),
+    ("", "init"),
+    ("", "init"),
+    ("", "man {folder}/man"),
     ("", "members"),
     ("", "members -o yaml"),
     ("", "members -status=failed"),
@@ -49,6 +54,9 @@ const LINES: &[(&str, &str)] = &[
     ("", "kv tree"),
     ("", "kv export a/"),
     ("", "kv import @{folder}/nothing.json"),
+    ("", "kv edit a/b"),
+    ("", "kv diff a/b a/b"),
+    ("", "kv move -dry-run a/b a/c"),
     ("", "kv delete a/b"),
     ("", "services register -name web -port 80"),
     ("", "catalog datacenters"),
@@ -56,6 +64,25 @@ const LINES: &[(&str, &str)] = &[
     ("", "catalog nodes -service web"),
     ("", "catalog services -tags"),
     ("", "resolve web"),
+    ("", "top"),
+    ("", "services list"),
+    ("", "services get web"),
+    ("", "services weight web 5"),
+    ("", "services maintenance web"),
+    ("", "services drain web"),
+    ("", "services history nothing"),
+    ("", "nodes list"),
+    ("", "nodes get n1"),
+    ("", "nodes maintenance n1 -disable"),
+    ("", "nodes history nothing"),
+    ("", "nodes remove n1"),
+    ("", "checks list"),
+    ("", "checks get serfHealth"),
+    ("", "checks history nothing"),
+    ("", "checks pass nothing"),
+    ("", "checks warn nothing"),
+    ("", "checks fail nothing"),
+    ("", "events list -service nothing"),
     ("", "watch -type services"),
     ("", "watch -type key"),
     ("", "services export -name web -consumer-peers other"),
@@ -81,6 +108,8 @@ const LINES: &[(&str, &str)] = &[
     ("", "intention delete web db"),
     ("", "connect ca get-config"),
     ("", "connect ca set-config -config-file {folder}/nothing.json"),
+    ("", "connect envoy -sidecar-for nothing"),
+    ("", "grpc bootstrap -grpc-addr 127.0.0.1:8502"),
     ("", "operator usage instances"),
     ("", "operator raft list-peers"),
     ("", "operator raft remove-peer -id 00000000-0000-4000-8000-000000000000"),
@@ -138,7 +167,7 @@ const LINES: &[(&str, &str)] = &[
 ];
 
 /// Commands that run until they are stopped.
-const WITHOUT_END: [&str; 2] = ["agent", "monitor"];
+const WITHOUT_END: &[&str] = &["agent", "checks watch", "events tail", "monitor", "nodes watch", "services watch"];
 
 /// The names of all commands, such as `kv get`, from the `--help` texts.
 fn command_names() -> Vec<String> {
@@ -227,7 +256,12 @@ fn every_command_is_on_the_page() {
         let name = command_of(&commands, line).unwrap_or_else(|| panic!("{line}: unknown command"));
         left.retain(|other| *other != name);
         let filled = ids.iter().fold((*line).to_owned(), |line, (name, id)| line.replace(&format!("{{{name}}}"), id));
-        let found = finish(command(&node, &filled).current_dir(folder.path()).env("CONSUL_HTTP_TOKEN", MANAGEMENT));
+        let found = finish(
+            command(&node, &filled)
+                .current_dir(folder.path())
+                .env("VISUAL", "true")
+                .env("CONSUL_HTTP_TOKEN", MANAGEMENT),
+        );
         if !keep.is_empty() {
             ids.push((keep, id(&found.stdout).unwrap_or_else(|| panic!("{line} prints no id: {found:?}")).to_owned()));
         }

@@ -14,6 +14,7 @@ use serde_json::{Map, Value};
 const COVERED_ELSEWHERE: &[(&str, &str)] = &[
     ("GET /ui/{name}", "a web page: suite `e2e`, `operation`"),
     ("GET /v1/agent/metrics/stream", "an endless response: suite `e2e`, `configuration`"),
+    ("GET /v1/agent/presence", "an endless response: suite `presence`"),
     ("GET /v1/openapi.json", "the API description: this suite"),
 ];
 

@@ -3,5 +3,6 @@
 //! `endpoints` writes the page that lists the coverage of each operation. `pages` checks that every page is in the README
 //! and that a test writes each section.
 
+mod documented;
 mod endpoints;
 mod pages;

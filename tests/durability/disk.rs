@@ -79,9 +79,9 @@ fn a_full_disk_stops_the_node_without_losing_a_write() {
 fn a_file_size_limit_stops_the_node_without_losing_a_write() {
     let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
     let mut shell = Command::new("sh");
-    // A POSIX shell counts blocks of 512 bytes: 16 MiB. The signal of the limit is ignored, so that the write fails
+    // A POSIX shell counts blocks of 512 bytes: 4 MiB. The signal of the limit is ignored, so that the write fails
     // instead.
-    shell.args(["-c", "trap '' XFSZ; ulimit -f 32768; exec \"$@\"", "sh"]);
+    shell.args(["-c", "trap '' XFSZ; ulimit -f 8192; exec \"$@\"", "sh"]);
     let command = Node::command(Some(folder.path()), &[]);
     shell.arg(command.get_program()).args(command.get_args());
     let mut node = Node::from_command(&mut shell, Some(folder.path()));

@@ -254,3 +254,48 @@ fn nodes_with_tls_refuse_a_node_without_a_certificate() {
     assert_eq!(refused.status, 500, "{}", refused.text());
     assert_eq!(one.http.get("/v1/kv/from-outside").status, 404);
 }
+
+/// Consul's Go client expects it of every server, also while the members change.
+#[test]
+fn any_server_transfers_leadership_and_removes_servers() {
+    let dir = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let quick = ["-server", "-hcl", "autopilot { server_stabilization_time = \"1ms\" }"];
+    let one = bootstrapped("one", dir.path());
+    // It replaces all settings.
+    let settings = br#"{"ServerStabilizationTime": "1ms", "LastContactThreshold": "10s", "MaxTrailingLogs": 250}"#;
+    one.put("/v1/operator/autopilot/configuration", settings);
+    let join = |name: &str| {
+        let server = Member::start(name, dir.path(), &quick);
+        server.join(&one);
+        let id = text(&server.get("/v1/agent/self").expect("the agent's own data")["Config"]["NodeID"]);
+        wait::until_true("the server to vote", LONG, || {
+            let raft = server.get("/v1/operator/raft/configuration");
+            raft.is_some_and(|raft| {
+                let rows = raft["Servers"].as_array().cloned().unwrap_or_default();
+                rows.iter().any(|row| row["ID"] == *id && row["Voter"] == true)
+            })
+        });
+        (server, id)
+    };
+    let (two, second) = join("two");
+    wait::until_true("two healthy servers", LONG, || {
+        let health = one.get("/v1/operator/autopilot/health");
+        health.is_some_and(|health| {
+            health["Healthy"] == true && health["Servers"].as_array().is_some_and(|all| all.len() == 2)
+        })
+    });
+    let first = text(&one.get("/v1/agent/self").expect("the agent's own data")["Config"]["NodeID"]);
+    for (heir, id) in [(&two, &second), (&one, &first), (&two, &second)] {
+        // The first server is the leader or a follower that passes the request on.
+        let path = format!("/v1/operator/raft/transfer-leader?id={id}");
+        let reply = one.http.request("POST", &path, b"").expect("the server responds").ok();
+        assert_eq!(reply.json(), serde_json::json!({"Success": true}));
+        wait::until_true("the heir to lead", LONG, || {
+            heir.get("/v1/agent/self").is_some_and(|own| own["Stats"]["consul"]["leader"] == "true")
+        });
+    }
+    let (_three, third) = join("three");
+    // The change that made it a voter may still be under way.
+    let removed = one.http.request("DELETE", &format!("/v1/operator/raft/peer?id={third}"), b"");
+    assert_eq!(removed.expect("the server responds").ok().text(), "");
+}

@@ -187,7 +187,7 @@ fn a_server_with_an_old_copy_of_its_data_joins_again_as_a_new_one() {
     wait::until_true("three healthy voters without the old identity", LONG * 2, || {
         healthy_voters(&servers[0]).is_some_and(|now| now.len() == 3 && now[..2] == before[..2] && now[2] != before[2])
     });
-    assert!(data.join("outdated/log.redb").is_file(), "the old data is kept");
+    assert!(data.join("outdated/log-0000000001.wal").is_file(), "the old data is kept");
 }
 
 #[test]

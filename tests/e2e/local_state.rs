@@ -201,5 +201,8 @@ fn an_agent_without_local_state_takes_its_services_from_its_copy_of_the_registry
     wait_for_services("started", &server, "agent", &["db ", "web "]);
     let left = std::fs::read_dir(dir.path().join("agent")).expect("the data folder exists");
     let left: Vec<String> = left.flatten().map(|file| file.file_name().to_string_lossy().into_owned()).collect();
-    assert!(!left.iter().any(|file| file == "log.redb" || file.starts_with("state-")), "the copy is deleted: {left:?}");
+    assert!(
+        !left.iter().any(|file| file.starts_with("log") || file.starts_with("state-")),
+        "the copy is deleted: {left:?}"
+    );
 }

@@ -10,14 +10,9 @@ use callboard_tests::namespace::Namespace;
 use callboard_tests::process::Process;
 use callboard_tests::{binaries, needs};
 
-const LIMIT: Duration = Duration::from_secs(60);
+use crate::shell::succeed;
 
-fn succeed(command: &mut Command) -> String {
-    let output = command.output().expect("starting the program succeeds");
-    let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-    assert!(output.status.success(), "{command:?}: {said}");
-    said
-}
+const LIMIT: Duration = Duration::from_secs(60);
 
 #[test]
 fn the_units_of_the_packages_start_both_programs() {
@@ -41,6 +36,9 @@ fn the_units_of_the_packages_start_both_programs() {
     let socket = UnixDatagram::bind(folder.path().join("notify")).expect("binding a socket succeeds");
     socket.set_read_timeout(Some(LIMIT)).expect("setting a time limit succeeds");
     for name in ["callboard", "callboard-sidecar"] {
+        for file in [format!("man/man1/{name}.1.gz"), format!("zsh/vendor-completions/_{name}")] {
+            assert!(root.join("usr/share").join(&file).is_file(), "{file}");
+        }
         let mut process = start(name, &root, &network, &folder.path().join("notify"));
         let told = |text: &str| {
             let mut message = [0; 256];

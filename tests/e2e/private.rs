@@ -20,7 +20,7 @@ fn mode(path: &Path) -> u32 {
 fn an_existing_data_folder_loses_the_permissions_of_others() {
     let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
     let node = Node::durable(folder.path());
-    let log = folder.path().join("log.redb");
+    let log = folder.path().join("log-0000000001.wal");
     assert_eq!((mode(folder.path()), mode(&log)), (0o700, 0o600));
     set_permissions(&log, Permissions::from_mode(0o644)).expect("it is ours");
     set_permissions(folder.path(), Permissions::from_mode(0o755)).expect("it is ours");

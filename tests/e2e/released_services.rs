@@ -9,7 +9,9 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Instant;
 
-use callboard_tests::member::{LONG, Member, text, wait_for_leader};
+use callboard_tests::member::{LONG, Member, downgrade, text, wait_for_leader};
+use callboard_tests::node::Node;
+use callboard_tests::process::Process;
 use callboard_tests::{binaries, wait};
 use serde_json::{Value, json};
 
@@ -86,7 +88,7 @@ fn services_in_data_folders_of_the_released_program_stay() {
 fn sync_fully(program: &Path, dir: &Path, server: &Member, names: &[&str]) -> Member {
     for name in names {
         // Before, an agent takes over everything that the catalog has for its node.
-        let complete = dir.join(name).join("local-state/complete");
+        let complete = dir.join(name).join("local-state/complete-2");
         wait::until_true("the local state to be complete", LONG, || complete.exists());
         let ghost = json!({"Node": name, "SkipNodeUpdate": true, "Service": {"Service": "ghost"}});
         server.put("/v1/catalog/register", ghost.to_string().as_bytes());
@@ -112,6 +114,11 @@ fn services_that_the_released_program_registered_after_a_downgrade_stay() {
     let before = run(&present);
     register(&before);
     stop(before);
+    let mut refused = Command::new(&released);
+    refused.args(Node::command(Some(&dir.path().join("server")), &[]).get_args());
+    let mut refused = Process::start(&mut refused);
+    assert!(!refused.wait(LONG).success() && refused.stderr().contains("log.redb"), "{}", refused.stderr());
+    downgrade(&dir.path().join("server"));
     let between = run(&released);
     between.put("/v1/agent/service/register", br#"{"Name": "late"}"#);
     between.put("/v1/agent/service/register", br#"{"Name": "db", "Port": 1}"#);

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
 use callboard_tests::http::Http;
-use callboard_tests::member::{LONG, Member, text, wait_for_leader};
+use callboard_tests::member::{LONG, Member, downgrade, text, wait_for_leader};
 use callboard_tests::{binaries, wait};
 
 /// The number of writers.
@@ -30,6 +30,9 @@ fn exchange(servers: &mut [Member], ports: &[[String; 3]], at: usize, program: &
     servers[at].process.terminate();
     assert!(servers[at].process.wait(LONG).success(), "{}", servers[at].process.stderr());
     let (name, ports) = (servers[at].name.clone(), ports[at].clone());
+    if program != binaries::control() {
+        downgrade(&dir.join(&name));
+    }
     servers[at] = start(&name, program, dir, &ports);
     wait::until_true("the server to be healthy again", LONG * 2, || servers.iter().all(is_healthy));
 }

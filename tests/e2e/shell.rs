@@ -25,6 +25,15 @@ impl Drop for Session {
     }
 }
 
+/// Runs a command that must succeed, and returns both of its outputs.
+#[track_caller]
+pub(crate) fn succeed(command: &mut Command) -> String {
+    let output = command.output().expect("starting the program succeeds");
+    let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    assert!(output.status.success(), "{command:?}: {said}");
+    said
+}
+
 /// The commands of a page: the blocks marked as `sh`.
 pub(crate) fn commands(page: &str) -> Vec<&str> {
     page.split("```sh\n").skip(1).filter_map(|rest| rest.split("```").next()).collect()

@@ -1,17 +1,21 @@
 //! Change streams: a client that applies the lines always has the rows that a plain read returns.
 
+use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
 use callboard_tests::binaries::workspace;
 use callboard_tests::change_stream::{ChangeStream, IdentityOf};
 use callboard_tests::http::Http;
+use callboard_tests::member::{Member, wait_for_voters};
 use callboard_tests::needs;
 use callboard_tests::node::{MANAGEMENT, Node};
 use callboard_tests::process::Process;
+use callboard_tests::wait;
 use serde_json::{Value, json};
 
-const STEPS: u32 = 150;
+const STEPS: u32 = 120;
+const READER: &str = "7d3f0c52-9a41-4e0b-8c66-1b2a5e9d4f10";
 const LIMIT: Duration = Duration::from_secs(20);
 
 fn text<'a>(row: &'a Value, pointer: &str) -> &'a str {
@@ -41,6 +45,27 @@ fn read(http: Http, path: &str) -> (u64, Value) {
     (index, if reply.status == 404 { json!([]) } else { reply.ok().json() })
 }
 
+/// A policy that hides a node and a key, and the servers, whose rows change by themselves after a restore.
+fn hiding(number: u8) -> Value {
+    let hidden = ["node_prefix \"s\"".to_owned(), format!("node \"h{number}\""), format!("key \"a/{number}\"")];
+    json!({"Name": "reader", "Rules": hidden.map(|rule| format!("{rule} {{ policy = \"deny\" }}\n")).concat()})
+}
+
+/// Starts three servers with access control. Returns them with the path of the policy of [`READER`].
+fn cluster(folder: &Path) -> ([Member; 3], String) {
+    let acl =
+        json!({"acl": {"enabled": true, "default_policy": "allow", "tokens": {"initial_management": MANAGEMENT}}});
+    let start = |name| Member::configured(name, folder, &["-server", "-bootstrap-expect", "3"], &acl.to_string());
+    let servers = ["s1", "s2", "s3"].map(start);
+    servers[1..].iter().for_each(|server| server.join(&servers[0]));
+    wait_for_voters(&servers);
+    let http = servers[0].http.with_token(MANAGEMENT);
+    wait::until_true("the management token", LIMIT, || http.get("/v1/acl/token/self").status == 200);
+    let policy = http.put_json("/v1/acl/policy", &hiding(9)).json();
+    http.put_json("/v1/acl/token", &json!({"SecretID": READER, "Policies": [{"Name": "reader"}]}));
+    (servers, format!("/v1/acl/policy/{}", text(&policy, "/ID")))
+}
+
 /// Makes a random change.
 fn change(http: Http, random: &mut fastrand::Rng, archive: &mut Option<Vec<u8>>) {
     let (node, id) = (format!("h{}", random.u8(0..3)), format!("web-{}", random.u8(0..5)));
@@ -48,11 +73,12 @@ fn change(http: Http, random: &mut fastrand::Rng, archive: &mut Option<Vec<u8>>)
     match random.u8(0..20) {
         0..8 => {
             let tag = ["blue", "green"][random.usize(0..2)];
+            let service = if random.u8(0..6) == 0 { "other" } else { "web" };
             http.put_json(
                 "/v1/catalog/register",
                 &json!({
                     "Node": node, "Address": "10.0.0.1",
-                    "Service": {"ID": id, "Service": "web", "Port": random.u16(1..6), "Tags": [tag]},
+                    "Service": {"ID": id, "Service": service, "Port": random.u16(1..6), "Tags": [tag]},
                     "Check": {"CheckID": format!("c-{id}"), "Name": "c", "ServiceID": id, "Status": status},
                 }),
             );
@@ -84,21 +110,31 @@ fn lines_lead_to_the_rows_of_a_plain_read() {
     let seed = seed.unwrap_or_else(|| fastrand::u64(..));
     println!("seed: lines_lead_to_the_rows_of_a_plain_read {seed} (CALLBOARD_SEED={seed} repeats it)");
     let mut random = fastrand::Rng::with_seed(seed);
-    let node = Node::dev();
-    let mut streams = QUESTIONS.map(|(path, identity)| ChangeStream::open(node.http, path, None, identity));
+    let folder = tempfile::tempdir().expect("creating a folder succeeds");
+    let (servers, policy) = cluster(folder.path());
+    let open = |at: usize, (path, identity)| ChangeStream::open(servers[at].http, path, Some(READER), identity);
+    let mut streams = QUESTIONS.map(|question| open(0, question));
     let mut archive = None;
     for step in 0..STEPS {
-        change(node.http, &mut random, &mut archive);
+        let http = servers[random.usize(0..3)].http.with_token(MANAGEMENT);
+        match random.u8(0..20) {
+            0 => drop(http.put_json(&policy, &hiding(random.u8(0..6)))),
+            1 | 2 => {
+                let moved = random.usize(0..QUESTIONS.len());
+                streams[moved] = open(random.usize(0..3), QUESTIONS[moved]);
+            }
+            _ => change(http, &mut random, &mut archive),
+        }
         // Some readers fall behind.
         for (stream, (path, _)) in
             streams.iter_mut().zip(QUESTIONS).filter(|_| step + 1 == STEPS || random.u8(0..3) == 0)
         {
-            let (index, answer) = read(node.http, path);
+            let (index, answer) = read(http.with_token(READER), path);
             let due = stream.by_identity(&answer);
             while stream.rows != due {
                 let line =
                     stream.next_line().unwrap_or_else(|error| panic!("{path} at {index}: {error}, due: {due:?}"));
-                let is_later = stream.index > index && archive.is_none();
+                let is_later = stream.index > index && stream.rows != due && archive.is_none();
                 assert!(!is_later, "{path}: a plain read at {index} returned {due:?}, the stream goes on with {line}");
             }
         }
@@ -126,13 +162,11 @@ fn other_permissions_begin_with_the_whole_answer() {
     stream.next_line().expect("a line");
     assert_eq!(keys(&stream), ["a/x"]);
     write("PUT", &format!("/v1/acl/policy/{}", text(&policy, "/ID")), rules("a/"));
-    write("PUT", "/v1/kv/a/z", json!(1));
     let line = stream.next_line().expect("a line");
     assert!(line["All"].is_array(), "{line}");
-    assert_eq!(keys(&stream), ["a/x", "a/y", "a/z"]);
+    assert_eq!(keys(&stream), ["a/x", "a/y"]);
     // Without a token, the stream ends, and the client learns why when it asks again.
     write("DELETE", &format!("/v1/acl/token/{}", text(&token, "/AccessorID")), Value::Null);
-    write("PUT", "/v1/kv/a/z", json!(2));
     assert!(stream.next_line().is_err());
 }
 

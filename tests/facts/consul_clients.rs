@@ -111,3 +111,32 @@ fn templated_policies_are_templates_of_go() {
     let template = shown.expect("the node responds").ok().json()["Template"].to_string();
     assert!(template.contains("{{.Name}}") && !template.contains("${"), "{template}");
 }
+
+/// Tools register an instance with `SkipNodeUpdate` before its node, and checks that only a monitor elsewhere can run.
+#[test]
+fn the_catalog_takes_what_consul_takes() {
+    let node = Node::dev();
+    let check = json!({"CheckID": "c", "Status": "warning", "Definition": {"HTTP": "127.0.0.1:1", "Interval": "5s"}});
+    let request = json!({"Node": "later", "SkipNodeUpdate": true, "Checks": [check],
+        "Service": {"Service": "web", "Port": 80, "Meta": {"region": "north", "zone": "a"}}});
+    assert_eq!(node.http.put_json("/v1/catalog/register", &request).ok().text().trim(), "true");
+    let found = &node.http.get("/v1/catalog/service/web").ok().json()[0];
+    assert_eq!((&found["Node"], &found["Address"]), (&json!("later"), &json!("")));
+    assert_eq!(found["ServiceLocality"], json!({"Region": "north", "Zone": "a"}));
+    let checks = node.http.get("/v1/health/node/later").ok().json();
+    assert_eq!((&checks[0]["Status"], &checks[0]["Definition"]["HTTP"]), (&json!("warning"), &json!("127.0.0.1:1")));
+    let _ = node.http.put_json("/v1/catalog/register", &json!({"Node": "later", "Address": "10.0.0.7"})).ok();
+    assert_eq!(node.http.get("/v1/catalog/service/web").ok().json()[0]["Address"], "10.0.0.7");
+}
+
+/// The test server of Consul's Go modules names the trust domain, and joins the address that the node states.
+#[test]
+fn a_test_server_has_the_given_trust_domain() {
+    let id = "11111111-2222-3333-4444-555555555555";
+    let node = Node::dev_with(&["-hcl", &format!("connect {{ ca_config {{ cluster_id = \"{id}\" }} }}")]);
+    assert_eq!(node.http.get("/v1/connect/ca/roots").ok().json()["TrustDomain"], format!("{id}.consul"));
+    let own = node.http.get("/v1/agent/self").ok().json();
+    let address = own["DebugConfig"]["SerfAdvertiseAddrLAN"].as_str().expect("an address");
+    let address = address.strip_prefix("tcp://").expect("a TCP address");
+    assert_eq!(node.http.put(&format!("/v1/agent/join/{address}"), b"").status, 200);
+}

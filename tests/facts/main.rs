@@ -1,6 +1,6 @@
 //! Guarantees of the architecture, checked on one control node, or on one node and one application.
 //!
-//! `change_streams` covers reads that do not end, `server` other reads, writes and DNS; `blocking` blocking queries on every
+//! `change_streams` covers reads that do not end, `recent_changes` the change log, `server` other reads, writes and DNS; `blocking` blocking queries on every
 //! endpoint; `http2` many of them on one connection; `sessions` locks; `transactions` and `snapshots` what their names say;
 //! `entries_and_events` config entries, slots, events and proxies; `consul_clients` what other programs rely on;
 //! `every_route` the types, headers and defaults that clients expect on all routes; `metrics`, `health_checks` and
@@ -15,6 +15,7 @@ mod every_route;
 mod health_checks;
 mod http2;
 mod metrics;
+mod recent_changes;
 mod server;
 mod sessions;
 mod snapshots;

@@ -6,6 +6,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use callboard_tests::needs;
+use callboard_tests::node::{MANAGEMENT, Node};
 use callboard_tests::process::Process;
 use callboard_tests::wait;
 use rustix::process::Signal;
@@ -49,6 +50,27 @@ fn the_go_client_registers_locks_configures_and_watches() {
     client.hold();
 }
 
+/// Terraform plans a change of every value that comes back in another form.
+#[test]
+fn terraform_reads_each_resource_as_it_was_written() {
+    let Some(program) = needs::go("callboard-interop-go") else { return };
+    let tokens = format!("tokens {{ initial_management = \"{MANAGEMENT}\" }}");
+    let node = Node::dev_with(&["-hcl", &format!("acl {{ enabled = true default_policy = \"deny\" {tokens} }}")]);
+    let mut command = Command::new(program);
+    command.arg("resources").env("CONSUL_HTTP_ADDR", node.http.address.to_string());
+    let mut process = Process::start(command.env("CONSUL_HTTP_TOKEN", MANAGEMENT));
+    assert!(process.wait(STEP).success(), "{}", process.stderr());
+
+    let mut client = Client::new("Terraform provider, the calls of its resources");
+    client.did(
+        "creates, reads, changes and deletes keys, key prefixes, nodes, services with checks, and prepared queries",
+    );
+    client.did("writes config entries of 13 kinds and intentions, and reads them in the same form");
+    client.did("manages policies, roles, tokens with attachments, auth methods and binding rules");
+    client.did("changes the settings of autopilot and of the certificate authority");
+    client.hold();
+}
+
 #[test]
 fn consul_template_renders_all_functions() {
     let Some(program) = needs::go("consul-template") else { return };
@@ -69,7 +91,9 @@ fn consul_template_renders_all_functions() {
     };
     has("key red");
     let expected = std::fs::read_to_string(file("template.txt")).expect("reading the expected text succeeds");
-    assert_eq!(lines(&rendered), expected.lines().collect::<Vec<_>>(), "{}", process.stderr());
+    // A client agent lists its server as well.
+    let found: Vec<String> = lines(&rendered).into_iter().filter(|line| line != "nodes server").collect();
+    assert_eq!(found, expected.lines().collect::<Vec<_>>(), "{}", process.stderr());
     put("colour", "green");
     has("key green");
 

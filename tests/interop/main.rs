@@ -5,10 +5,13 @@
 
 mod discovery;
 mod go;
+mod greeter;
+mod grpc;
 mod guarded;
 mod hashing;
 mod intro;
 mod javascript;
+mod large_clients;
 mod methods;
 mod monitoring;
 mod names;
@@ -23,6 +26,7 @@ mod testssl;
 mod tools;
 mod traefik;
 mod unmodified;
+mod xds;
 
 use std::net::TcpListener;
 

@@ -6,9 +6,14 @@ Prints a line for each method and for each request of its case. Used by py_consu
 """
 
 import functools
+import os
 import time
 
 CASES = {}
+
+# What a client agent lists beside itself.
+SERVERS = ["server"] if os.environ.get("CALLBOARD_TEST_AT_AGENT") else []
+LEADER = (SERVERS or ["n1"])[0]
 
 # The time limit for a state, in seconds.
 PATIENCE = 20

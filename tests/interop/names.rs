@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use callboard_tests::backend::Backend;
 use callboard_tests::http::Http;
 use callboard_tests::needs;
-use callboard_tests::node::Node;
+use callboard_tests::node::{Node, server_name};
 use callboard_tests::process::Process;
 use callboard_tests::wait;
 use serde_json::json;
@@ -197,6 +197,7 @@ fn dig_finds_every_form_of_a_name() {
     let port = node.dns().address.port();
     let target = "0a010203.addr.dc1.consul.";
     let record = format!("1 1 8080 {target}");
+    let name_server = format!("{}.node.dc1.consul.", server_name());
     let forms: &[(&[&str], &[&str])] = &[
         (&["n1.node.consul", "A"], &["127.0.0.1"]),
         (&["n1.node.dc1.consul", "A"], &["127.0.0.1"]),
@@ -228,7 +229,7 @@ fn dig_finds_every_form_of_a_name() {
         (&["20010db8000000000000000000000007.addr.dc1.consul", "AAAA"], &["2001:db8::7"]),
         (&["-x", "10.1.2.3"], &["web.service.consul."]),
         (&["-x", "2001:db8::7"], &["ext.node.dc1.consul."]),
-        (&["consul", "NS"], &["n1.node.dc1.consul."]),
+        (&["consul", "NS"], &[&name_server]),
         (&["web.service.elsewhere.consul", "A"], &[]),
         (&["web.consul", "A"], &[]),
     ];

@@ -11,6 +11,9 @@ const [modules, settings] = process.argv.slice(2);
 const Consul = createRequire(`${modules}/`)("consul");
 const { http: port, acl, token, joined } = JSON.parse(settings);
 
+// What a client agent lists beside itself.
+const servers = process.env.CALLBOARD_TEST_AT_AGENT ? ["server"] : [];
+
 const called = new Set();
 const asked = new Set();
 const paths = [];
@@ -211,7 +214,7 @@ const cases = {
     assert.equal((await c.agent.self()).Config.NodeName, "n1");
   },
   async "agent.members"() {
-    assert.deepEqual((await c.agent.members()).map((member) => member.Name), ["n1"]);
+    assert.deepEqual((await c.agent.members()).map((member) => member.Name), ["n1", ...servers]);
     assert.deepEqual((await c.agent.members({ wan: true })).length, 1);
   },
   async "agent.maintenance"() {
@@ -291,10 +294,10 @@ const cases = {
     assert.equal((await c.health.service("db"))[0].Checks[0].CheckID, "alive");
   },
   async "catalog.nodes"() {
-    assert.deepEqual((await c.catalog.nodes()).map((node) => node.Node), ["ext", "n1"]);
+    assert.deepEqual((await c.catalog.nodes()).map((node) => node.Node), ["ext", "n1", ...servers]);
   },
   async "catalog.node.list"() {
-    assert.deepEqual((await c.catalog.node.list("dc1")).map((node) => node.Node), ["ext", "n1"]);
+    assert.deepEqual((await c.catalog.node.list("dc1")).map((node) => node.Node), ["ext", "n1", ...servers]);
     await refused(c.catalog.node.list("elsewhere"), 500, /No path to datacenter/);
   },
   async "catalog.node.services"() {
@@ -331,7 +334,7 @@ const cases = {
   async "catalog.deregister"() {
     await c.catalog.deregister({ node: "ext", serviceid: "db-1" });
     await c.catalog.deregister("ext");
-    assert.deepEqual((await c.catalog.nodes()).map((node) => node.Node), ["n1"]);
+    assert.deepEqual((await c.catalog.nodes()).map((node) => node.Node), ["n1", ...servers]);
   },
   async "agent.service.deregister"() {
     await c.agent.service.deregister("web-1");
@@ -420,7 +423,7 @@ const cases = {
   async "agent.join"() {
     await c.agent.join(joined);
     const members = await c.agent.members();
-    assert.deepEqual(members.map((member) => [member.Name, member.Status]).sort(), [["n1", 1], ["n2", 1]]);
+    assert.deepEqual(members.map((member) => [member.Name, member.Status]).sort(), ["n1", "n2", ...servers].map((name) => [name, 1]));
   },
   async "agent.forceLeave"() {
     await c.agent.forceLeave("n2");

@@ -15,7 +15,7 @@ import consul
 import consul.aio
 import requests
 from consul.exceptions import BadRequest
-from methods import Trial, case, raises, until
+from methods import LEADER, SERVERS, Trial, case, raises, until
 
 SETTINGS = json.loads(sys.argv[1])
 PORT = SETTINGS["http"]
@@ -215,8 +215,8 @@ def _(c, a):
 
 @case("agent.members")
 def _(c, a):
-    assert [member["Name"] for member in c.agent.members()] == ["n1"]
-    assert [member["Name"] for member in c.agent.members(wan=True)] == ["n1.dc1"]
+    assert [member["Name"] for member in c.agent.members()] == ["n1", *SERVERS]
+    assert [member["Name"] for member in c.agent.members(wan=True)] == [f"{LEADER}.dc1"]
 
 
 @case("agent.maintenance")
@@ -362,10 +362,10 @@ def _(c, a):
 @case("catalog.nodes")
 def _(c, a):
     index, nodes = c.catalog.nodes()
-    assert [node["Node"] for node in nodes] == ["ext", "n1"] and int(index) > 0
+    assert [node["Node"] for node in nodes] == ["ext", "n1", *SERVERS] and int(index) > 0
     assert [node["Node"] for node in c.catalog.nodes(node_meta={"rack": "7"})[1]] == ["ext"]
     assert [node["Node"] for node in c.catalog.nodes(filter_expr='Node == "n1"', consistency="stale")[1]] == ["n1"]
-    assert len(c.catalog.nodes(near="n1", consistency="consistent")[1]) == 2
+    assert len(c.catalog.nodes(near="n1", consistency="consistent")[1]) == 2 + len(SERVERS)
     assert "No path to datacenter" in raises(Refused, c.catalog.nodes, dc="elsewhere")
     woken = []
     blocked = threading.Thread(target=lambda: woken.append(c.catalog.nodes(index=index, wait="30s")))

@@ -13,7 +13,7 @@ import threading
 import consul
 import requests
 from consul.exceptions import ACLDisabled, ACLPermissionDenied, ClientError
-from methods import case, raises, until
+from methods import LEADER, SERVERS, case, raises, until
 
 SETTINGS = json.loads(sys.argv[1])
 Refused = consul.ConsulException
@@ -115,7 +115,7 @@ def _(c, a):
 @case("coordinate.nodes")
 def _(c, a):
     _, found = c.coordinate.nodes(consistency="consistent")
-    assert [entry["Node"] for entry in found] == ["n1"], found
+    assert [entry["Node"] for entry in found] == ["n1", *SERVERS], found
     assert found[0]["Coord"]["Height"] > 0
 
 
@@ -126,7 +126,7 @@ def _(c, a):
 def _(c, a):
     found = c.operator.raft_config()
     (server,) = found["Servers"]
-    assert server["Node"] == "n1" and server["Leader"] is True and server["Voter"] is True, found
+    assert server["Node"] == LEADER and server["Leader"] is True and server["Voter"] is True, found
     assert server["Address"] == c.status.leader()
 
 
@@ -163,7 +163,7 @@ def _(c, a):
 @case("operator.autopilot_health")
 def _(c, a):
     found = until("health", lambda: (lambda health: health["Healthy"] and health)(c.operator.autopilot_health()))
-    assert found["Servers"][0]["Name"] == "n1" and found["FailureTolerance"] == 0, found
+    assert found["Servers"][0]["Name"] == LEADER and found["FailureTolerance"] == 0, found
 
 
 
@@ -192,7 +192,7 @@ def _(c, a):
 @case("operator.usage")
 def _(c, a):
     found = c.operator.usage(stale=True)["Usage"]["dc1"]
-    assert found["Nodes"] == 1 and found["ServiceInstances"] >= 1, found
+    assert found["Nodes"] == 1 + len(SERVERS) and found["ServiceInstances"] >= 1, found
     assert "dc1" in c.operator.usage(global_=True)["Usage"]
 
 
@@ -312,7 +312,7 @@ def policy_id(a, name):
 @case("acl.policy.read")
 def _(c, a):
     assert a.acl.policy.read(policy_id(a, "p-1"))["Description"] == "d"
-    raises(ACLPermissionDenied, a.acl.policy.read, UNKNOWN_ID)
+    assert a.acl.policy.read(UNKNOWN_ID) is None
 
 
 @case("acl.policy.update")
@@ -588,7 +588,7 @@ def _(c, a):
 @case("agent.join")
 def _(c, a):
     assert c.agent.join(SETTINGS["joined"]) is True
-    names = until("two members", lambda: (lambda found: len(found) == 2 and found)(c.agent.members()))
+    names = until("two members", lambda: (lambda found: len(found) == 2 + len(SERVERS) and found)(c.agent.members()))
     assert all(member["Status"] == 1 for member in names), names
     raises(Refused, c.agent.join, "127.0.0.1:1")
 

@@ -11,7 +11,7 @@ import threading
 
 import consul
 from consul.base import BadRequest, ClientError
-from methods import Trial, case, raises, until
+from methods import LEADER, SERVERS, Trial, case, raises, until
 
 PORT = json.loads(sys.argv[1])["http"]
 UNKNOWN_ID = "6a3c1f0e-0000-4000-8000-000000000001"
@@ -138,8 +138,8 @@ def _(c):
 
 @case("agent.members")
 def _(c):
-    assert [member["Name"] for member in c.agent.members()] == ["n1"]
-    assert [member["Name"] for member in c.agent.members(wan=True)] == ["n1.dc1"]
+    assert [member["Name"] for member in c.agent.members()] == ["n1", *SERVERS]
+    assert [member["Name"] for member in c.agent.members(wan=True)] == [f"{LEADER}.dc1"]
 
 
 @case("agent.maintenance")
@@ -240,12 +240,12 @@ def _(c):
 @case("catalog.nodes")
 def _(c):
     index, nodes = c.catalog.nodes(consistency="consistent", near="n1")
-    assert [node["Node"] for node in nodes] == ["ext", "n1"] or [node["Node"] for node in nodes] == ["n1", "ext"]
+    assert sorted(node["Node"] for node in nodes) == ["ext", "n1", *SERVERS]
     assert c.catalog.nodes(node_meta={"rack": "7"})[1] == []
     nodes = woken(
         lambda index: c.catalog.nodes(index=index, wait="30s"), index, lambda: c.catalog.register("late", "10.0.0.2")
     )
-    assert len(nodes) == 3 and c.catalog.deregister("late")
+    assert len(nodes) == 3 + len(SERVERS) and c.catalog.deregister("late")
 
 
 @case("catalog.services")
@@ -287,7 +287,7 @@ def _(c):
 @case("health.state")
 def _(c):
     assert [check["CheckID"] for check in c.health.state("critical")[1]] == ["alive"]
-    assert len(c.health.state("any")[1]) == 2 and c.health.state("unknown")[1] == []
+    assert len(c.health.state("any")[1]) == 2 + len(SERVERS) and c.health.state("unknown")[1] == []
 
 
 @case("health.node")
@@ -434,7 +434,7 @@ def _(c):
 
 @case("operator.raft_config")
 def _(c):
-    assert [server["Node"] for server in c.operator.raft_config()["Servers"]] == ["n1"]
+    assert [server["Node"] for server in c.operator.raft_config()["Servers"]] == [LEADER]
 
 
 # After a 404, the package reads the index header, which the response for an unknown path does not have.

@@ -21,11 +21,12 @@ use crate::file;
 use crate::page::{Client, version_of};
 
 /// The excluded operations: the start of the path, and the reason.
-const LEFT_OUT: [(&str, &str); 8] = [
+const LEFT_OUT: [(&str, &str); 9] = [
     ("/v1/agent/leave", "stops the node"),
     ("/v1/agent/join/", "changes the cluster"),
     ("/v1/agent/force-leave/", "changes the cluster"),
     ("/v1/agent/monitor", "a response without an end"),
+    ("/v1/agent/presence", "a response without an end"),
     ("/v1/agent/metrics/stream", "a response without an end"),
     ("/v1/operator/raft/", "changes the cluster"),
     ("/v1/openapi.json", "the API description itself"),

@@ -40,7 +40,7 @@ REFUSALS = [
     (r"Invalid Session TTL|Session TTL '", "12.1"),
     (r"Invalid Behavior setting", "12.1"),
     (r"Missing check '|Check '", "12.1"),
-    (r"invalid session ", "11.2"),
+    (r"invalid session |missing session$", "11.2"),
     (r"CheckID \".*\" does not have associated TTL", "6.12"),
     (r"user event exceeds configured limit", "14"),
     (r"Cannot provide tag filter without service filter", "14"),

@@ -5,7 +5,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use callboard_tests::needs;
-use callboard_tests::node::Node;
+use callboard_tests::node::{Node, server_name};
 use callboard_tests::process::Process;
 use serde_json::{Value, json};
 
@@ -79,6 +79,10 @@ fn curl_uses_the_api() {
 #[test]
 fn curl_uses_a_unix_socket() {
     let Some(curl) = needs::program("curl") else { return };
+    if server_name() != "n1" {
+        // The server beside a client agent has the same settings, and would take the socket.
+        return;
+    }
     let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
     let socket = folder.path().join("http.sock");
     let settings = json!({"addresses": {"http": format!("127.0.0.1 unix://{}", socket.display())}});

@@ -6,16 +6,16 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::Path;
-use std::process::Command;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use callboard_tests::http::Connection;
-use callboard_tests::member::{LONG, Member, text, wait_for_leader};
+use callboard_tests::member::{LONG, Member, text};
 use callboard_tests::network::Network;
-use callboard_tests::{binaries, needs, wait};
+use callboard_tests::servers::three_servers;
+use callboard_tests::wait;
 use rustix::process::Signal;
 
 use crate::live::{Histories, KEYS, RECONNECT_PAUSE, key_step, lock_step, seed};
@@ -47,27 +47,7 @@ struct Stage {
 
 impl Stage {
     fn open(folder: &Path) -> Stage {
-        let network = match Network::make("failover") {
-            Ok(network) => Some(network),
-            Err(problem) if needs::strict() => panic!("creating a network namespace failed: {problem}"),
-            Err(problem) => {
-                println!("skipped: cut-off leaders, because creating a network namespace failed: {problem}");
-                None
-            }
-        };
-        let program = binaries::control();
-        let start = |name: &str, inside: bool| {
-            let (address, command) = match &network {
-                None => ("127.0.0.1", Command::new(&program)),
-                Some(network) if inside => (network.far.as_str(), network.inside(&program)),
-                Some(network) => (network.near.as_str(), Command::new(&program)),
-            };
-            Member::at(address, command, name, folder, &["-server", "-bootstrap-expect", "3"], "{}")
-        };
-        let servers = vec![start("s1", true), start("s2", false), start("s3", false)];
-        servers[1].join(&servers[0]);
-        servers[2].join(&servers[0]);
-        servers.iter().for_each(wait_for_leader);
+        let (network, servers) = three_servers("failover", folder, &[]);
         Stage { network, servers }
     }
 

@@ -2,11 +2,14 @@
 //!
 //! Each must be refused: over HTTP with a 4xx status and a text that names the error, over DNS with FORMERR, REFUSED or
 //! NOTIMP. The process must not crash, and its memory must not grow. `requests` and `config_entries` make the HTTP
-//! requests, `packets` the DNS queries, and `incomplete` requests that end too early.
+//! requests, `packets` the DNS queries, and `incomplete` requests that end too early. `readers` and `limits` check the readers of
+//! files and bodies.
 
 mod config_entries;
 mod incomplete;
+mod limits;
 mod packets;
+mod readers;
 mod requests;
 
 use callboard_tests::node::Node;

@@ -42,6 +42,18 @@ pub fn released(test: &str) -> Option<PathBuf> {
     path
 }
 
+/// The folder that `cargo debian` wrote, from `CALLBOARD_PACKAGES`; `None` if that is not set, which is printed with the name
+/// of the skipped test.
+#[must_use]
+#[allow(clippy::print_stdout, reason = "a skipped test must be visible")]
+pub fn packages(test: &str) -> Option<PathBuf> {
+    let path = std::env::var_os("CALLBOARD_PACKAGES").map(|path| workspace().join(path));
+    if path.is_none() {
+        println!("skipped: {test}, because CALLBOARD_PACKAGES is not set");
+    }
+    path
+}
+
 /// The root of the workspace.
 #[must_use]
 pub fn workspace() -> &'static Path {

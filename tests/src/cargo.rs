@@ -22,8 +22,10 @@ pub fn cargo_by(program: &Path) -> Command {
     command.current_dir(workspace());
     // Cargo sets these for the programs and tests that it starts. If they reached the build, it would compile dependencies
     // again whose build scripts read them.
-    for name in ["CARGO_MANIFEST_DIR", "CARGO_MANIFEST_PATH", "CARGO_PKG_NAME", "CARGO_PKG_VERSION"] {
-        command.env_remove(name);
+    for (name, _) in std::env::vars_os() {
+        if name.to_str().is_some_and(|name| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_")) {
+            command.env_remove(name);
+        }
     }
     // A fresh checkout has no earlier build that incremental compilation could save, only gigabytes to write for it.
     if needs::strict() {

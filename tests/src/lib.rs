@@ -7,6 +7,7 @@
 //! | `node` | a control node on free ports: start, kill, start again |
 //! | `change_stream` | a client of change streams that keeps the rows |
 //! | `member` | a member of a cluster |
+//! | `servers` | three servers, one of which can be cut off |
 //! | `http` | a small blocking HTTP/1.1 client, which also sends malformed requests |
 //! | `conformance` | the conformance pages, compared with the results of a run |
 //! | `description` | the OpenAPI document of a node |
@@ -37,4 +38,5 @@ pub mod needs;
 pub mod network;
 pub mod node;
 pub mod process;
+pub mod servers;
 pub mod wait;

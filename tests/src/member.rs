@@ -182,3 +182,26 @@ pub fn leader_of(member: &Member) -> String {
         (!leader.is_empty()).then_some(leader)
     })
 }
+
+/// Converts the data folder of a stopped node for the released program.
+///
+/// # Panics
+/// When that fails.
+pub fn downgrade(folder: &Path) {
+    let mut process = Process::start(Command::new(binaries::control()).args(["data-dir", "downgrade"]).arg(folder));
+    assert!(process.wait(LONG).success(), "{}", process.stderr());
+}
+
+/// Waits until the leader counts all of the servers as healthy voters.
+///
+/// # Panics
+/// When this takes too long.
+pub fn wait_for_voters(servers: &[Member]) {
+    let voters = |server: &Member| {
+        let health = server.get("/v1/operator/autopilot/health")?;
+        Some(health["Servers"].as_array()?.iter().filter(|row| row["Voter"] == true && row["Healthy"] == true).count())
+    };
+    wait::until_true("all servers to vote", 2 * LONG, || {
+        servers.iter().any(|server| voters(server) == Some(servers.len()))
+    });
+}

@@ -77,6 +77,16 @@ pub fn spring() -> Option<(PathBuf, PathBuf)> {
     has_builder("mvn").then(|| program("java").zip(cached("spring/shop-1.jar"))).flatten()
 }
 
+/// Java, and the folder with the libraries of its gRPC client that `cargo verify` fetched; `None`, after a message, when one
+/// is missing. Without Maven they are never required.
+///
+/// # Panics
+/// When one is missing, Maven is there and [`strict`] is true.
+#[must_use]
+pub fn java_grpc() -> Option<(PathBuf, PathBuf)> {
+    has_builder("mvn").then(|| program("java").zip(cached("java-grpc"))).flatten()
+}
+
 /// Whether a program is there that builds others, which are left out without it.
 #[expect(clippy::print_stderr, reason = "a skipped test must be visible in the output")]
 fn has_builder(name: &str) -> bool {

@@ -27,6 +27,12 @@ const HTTP_PORT: &str = "-http-port";
 /// agent.
 pub const AT_AGENT_VARIABLE: &str = "CALLBOARD_TEST_AT_AGENT";
 
+/// The name of the server behind [`Node::http`]: the node itself, or the one beside a client agent.
+#[must_use]
+pub fn server_name() -> &'static str {
+    if std::env::var_os(AT_AGENT_VARIABLE).is_some() { "server" } else { "n1" }
+}
+
 /// A running control node.
 #[derive(Debug)]
 pub struct Node {
@@ -93,7 +99,7 @@ impl Node {
             Some(folder) => command.args(["-server", "-bootstrap"]).arg("-data-dir").arg(folder),
         };
         command.args(["-node", "n1", "-bind", "127.0.0.1", "-client", "127.0.0.1", "-dns-port", "0"]);
-        command.args(["-server-port", "0", "-serf-lan-port", "0"]);
+        command.args(["-server-port", "0", "-grpc-port", "-1", "-serf-lan-port", "0"]);
         if flags.iter().all(|flag| flag != HTTP_PORT) {
             command.args([HTTP_PORT, "0"]);
         }
@@ -180,7 +186,17 @@ impl Node {
     fn agent_of(server: Server, data_dir: Option<PathBuf>, flags: Vec<String>) -> Self {
         let mut command = Command::new(binaries::control());
         command.args(["agent", "-node", "n1", "-bind", "127.0.0.1", "-client", "127.0.0.1", "-dns-port", "0"]);
-        command.args(["-server-port", "0", "-serf-lan-port", "0", "-retry-join", &server.gossip, "-data-dir"]);
+        command.args([
+            "-server-port",
+            "0",
+            "-grpc-port",
+            "-1",
+            "-serf-lan-port",
+            "0",
+            "-retry-join",
+            &server.gossip,
+            "-data-dir",
+        ]);
         command.arg(server.folder.path().join("agent"));
         if flags.iter().all(|flag| flag != HTTP_PORT) {
             command.args([HTTP_PORT, "0"]);

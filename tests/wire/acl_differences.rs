@@ -45,6 +45,8 @@ const TABLE: &[(&str, &str, &str)] = &[
     ("GET /v1/acl/tokens", "Legacy", "18.2: list entries have Legacy"),
     ("GET /v1/acl/policies", "Description", "18.1: descriptions of built-in policies are free"),
     ("GET /v1/acl/policies", "Name", "18.1: later versions have builtin/global-read-only"),
+    ("GET /v1/acl/policy/name", "=status", "18.3: an unknown policy is 404 in later versions"),
+    ("GET /v1/acl/policy/name", "=text", "18.3: the text ends with the same words"),
     ("GET /v1/acl/replication", "LastErrorMessage", "18.3: field of later versions"),
     ("*", "=header x-consul-results-filtered-by-acls", "2.4: on reads with rows left out"),
     ("GET /v1/agent/members", "[].Port", "5.10: the node's own id, ports and version"),

@@ -56,6 +56,12 @@ const TABLE: &[(&str, &str, &str)] = &[
     ("GET /v1/agent/members", "Tags.cluster", "addition: the tags cluster and release"),
     ("GET /v1/agent/members", "Tags.release", "addition: the tags cluster and release"),
     ("*", "PeerName", "5.2: PeerName is an empty string"),
+    ("GET /v1/agent/service", "Locality", "addition: the metadata region and zone is the locality of a service"),
+    (
+        "GET /v1/agent/health/service/",
+        "Service.Locality",
+        "addition: the metadata region and zone is the locality of a service",
+    ),
     ("*", "ServiceLocality", "5.5: ServiceLocality is null"),
     ("GET /v1/kv/", "=header x-consul-effective-consistency", "2.4: KV reads have the same headers"),
     ("GET /v1/session/", "=header x-consul-effective-consistency", "2.4: session reads have the same headers"),

@@ -42,13 +42,15 @@ fn lists_of_a_peer_are_empty() {
 }
 
 #[test]
-fn cached_reads_report_a_cache_miss() {
+fn a_cached_read_is_a_miss_then_a_hit() {
     let node = Node::dev();
     for path in ["/v1/health/service/consul", "/v1/catalog/services", "/v1/catalog/datacenters"] {
         assert_eq!(node.http.get(path).header("X-Cache"), None, "{path}");
         let cached = node.http.get(&format!("{path}?cached"));
         assert_eq!(cached.header("X-Cache"), Some("MISS"), "{path}");
         assert_eq!(cached.header("Age"), None, "{path}: only a hit has the header Age");
+        let again = node.http.get(&format!("{path}?cached&index=1&wait=1ms"));
+        assert_eq!((again.header("X-Cache"), again.header("Age")), (Some("HIT"), Some("0")), "{path}");
     }
     assert_eq!(node.http.get("/v1/kv/x?cached").header("X-Cache"), None, "keys are never cached");
     let mut connection = Connection::open(node.http.address).expect("the node listens");

@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use callboard_tests::description;
 use callboard_tests::http::Http;
@@ -112,7 +112,9 @@ impl World {
             r#"acl {{ enabled = true default_policy = "allow" tokens {{ initial_management = "{MANAGEMENT}" }} }}"#
         );
         // The node would write its own coordinate after a while, which the model does not know.
-        let mut flags = vec!["-hcl", "disable_coordinates = true"];
+        // Each endpoint has two clients, each with a connection.
+        let connections = "limits { http_max_conns_per_client = 1000 }";
+        let mut flags = vec!["-hcl", "disable_coordinates = true", "-hcl", connections];
         flags.extend(acl.then_some(["-hcl", &settings]).into_iter().flatten());
         let node = Node::dev_with(&flags);
         let mut world = World { node, acl, model: Model::default(), endpoints: Vec::new() };
@@ -172,12 +174,16 @@ impl World {
     }
 }
 
+/// How long a query waits.
+const WAIT: Duration = Duration::from_secs(25);
+
 /// Sends blocking queries like a client, and passes on every change.
 fn follow(http: &Http, path: &str, from: u64, stop: &AtomicBool, updates: &Sender<Update>) {
     let mut index = from;
     while !stop.load(Ordering::Relaxed) {
         let separator = if path.contains('?') { '&' } else { '?' };
-        let query = format!("{path}{separator}index={index}&wait=25s");
+        let query = format!("{path}{separator}index={index}&wait={}s", WAIT.as_secs());
+        let begun = Instant::now();
         let reply = match http.request_as(Some(MANAGEMENT), "GET", &query, b"") {
             Ok(reply) => reply,
             // The test has ended and stopped the node.
@@ -188,8 +194,10 @@ fn follow(http: &Http, path: &str, from: u64, stop: &AtomicBool, updates: &Sende
         let (before, now) = (index, reply.index());
         assert!(now >= before, "{path}: the index fell from {before} to {now}");
         index = now;
-        // After the wait time, a response has the old index and no change.
-        if now > before && updates.send((now, reply.text())).is_err() {
+        // After the wait time, a response has no change. Its index may have risen if the object still does not exist.
+        let is_absent = reply.status == 404 || reply.text().trim() == "[]";
+        let is_over = is_absent && begun.elapsed() >= WAIT;
+        if now > before && !is_over && updates.send((now, reply.text())).is_err() {
             return;
         }
     }
@@ -377,8 +385,10 @@ fn many_writers(world: &mut World) {
 const PEERS: &str = "nothing ends the query, because there are no peers: this suite, `consul_clients`";
 
 /// Endpoints that depend on data which these writes do not change, and the test that covers them.
-const COVERED_ELSEWHERE: [(&str, &str); 6] = [
+const COVERED_ELSEWHERE: [(&str, &str); 8] = [
     ("/v1/agent/connect/ca/leaf/{service}", "new root certificates end the query: suite `e2e`, `mesh`"),
+    ("/v1/changes", "a later row ends the query: this suite, `recent_changes`"),
+    ("/v1/changes/topics", "a change ends the query: this suite, `recent_changes`"),
     ("/v1/event/list", "an event ends the query; its index is not ordered: this suite, `entries_and_events`"),
     ("/v1/exported-services", PEERS),
     ("/v1/imported-services", PEERS),

@@ -63,6 +63,8 @@ impl Source {
     }
 }
 
+const NO_ADDRESS: u8 = u8::MAX;
+
 /// The data after the writes, and for each table the number of the write that last changed it.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Model {
@@ -132,7 +134,8 @@ impl Model {
                     }
                 }
             }
-            Write::Instance { node, service, port } if self.nodes.contains_key(&node) => {
+            Write::Instance { node, service, port } => {
+                self.create_node(node);
                 if self.instances.insert((node, service), port) != Some(port) {
                     self.services_at = now;
                     self.service_at.insert(service, now);
@@ -140,8 +143,10 @@ impl Model {
             }
             Write::DropInstance { node, service } => self.drop_instance(node, service),
             Write::Check { node, of, status } => {
-                let exists = self.nodes.contains_key(&node)
-                    && of.is_none_or(|service| self.instances.contains_key(&(node, service)));
+                let exists = of.is_none_or(|service| self.instances.contains_key(&(node, service)));
+                if exists {
+                    self.create_node(node);
+                }
                 if exists && self.checks.insert((node, of), status) != Some(status) {
                     self.checks_at = now;
                     match of {
@@ -205,7 +210,15 @@ impl Model {
                     self.coordinates_at = now;
                 }
             }
-            Write::Instance { .. } | Write::Session { .. } | Write::Coordinate { .. } => {}
+            Write::Session { .. } | Write::Coordinate { .. } => {}
+        }
+    }
+
+    /// An instance or a check creates its node, which then has no address.
+    fn create_node(&mut self, node: u8) {
+        if let Entry::Vacant(free) = self.nodes.entry(node) {
+            free.insert(NO_ADDRESS);
+            self.nodes_at = self.now;
         }
     }
 

@@ -12,7 +12,7 @@ pub(super) const DATA: &[(&str, &str)] = &[
     (
         "/v1/catalog/register",
         r#"{"Node": "n2", "Address": "10.0.0.2", "Service": {"Service": "far"}, "Check": {"CheckID": "c", "Name": "c",
-            "ServiceID": "far", "Definition": {"TCP": "10.0.0.2:1", "Interval": "70s", "Timeout": "3s",
+            "ServiceID": "far", "Definition": {"TCP": "127.0.0.1:1", "Interval": "70s", "Timeout": "3s",
             "DeregisterCriticalServiceAfter": "7m"}}}"#,
     ),
     (
@@ -135,6 +135,17 @@ pub(super) const REQUESTS: &[(&str, &str, &str, Wait)] = &[
     ("GET", "/v1/coordinate/nodes", "", Index),
     ("PUT", "/v1/event/fire/e", "", Never),
     ("GET", "/v1/event/list", "", Index),
+    ("GET", "/v1/resolve/web", "", Never),
+    (
+        "PUT",
+        "/v1/traffic",
+        r#"{"Caller": "far", "Process": "p", "PeriodMs": 5000, "Services": [{"Service": "web", "Calls": 5,
+            "Endpoints": [{"ID": "web", "Node": "n1", "Calls": 5, "Ejected": "connect"}]}]}"#,
+        Never,
+    ),
+    ("GET", "/v1/traffic?service=web", "", Never),
+    ("GET", "/v1/changes", "", Index),
+    ("GET", "/v1/changes/topics", "", Index),
     ("GET", "/v1/exported-services", "", Index),
     ("GET", "/v1/imported-services", "", Index),
     ("GET", "/v1/peerings", "", Index),

@@ -1,6 +1,8 @@
 // Uses Consul's official Go client: registration without weights, locks, config entries and watches. Prints a line per
 // step. Between "first" and "second" the test kills the node, starts it again, and writes the watched key.
 //
+// With the argument "resources", it makes the calls of Terraform's Consul provider instead.
+//
 // The environment names the node and the token: CONSUL_HTTP_ADDR, CONSUL_HTTP_TOKEN.
 package main
 
@@ -20,6 +22,10 @@ func main() {
 	}
 	client, err := api.NewClient(api.DefaultConfig())
 	must(err)
+	if len(os.Args) > 1 && os.Args[1] == "resources" {
+		resources(client)
+		return
+	}
 	registration(client)
 	fmt.Println("registration")
 	locks(client)

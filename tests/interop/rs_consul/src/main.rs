@@ -103,7 +103,8 @@ async fn registration(consul: &Consul) -> Outcome {
 async fn nodes(consul: &Consul, other: Consul) -> Outcome {
     let names = |nodes: &[rs_consul::CatalogNode]| nodes.iter().map(|node| node.node.clone()).collect::<Vec<_>>();
     let all = consul.get_nodes(GetNodesRequest::default(), None).await?.response;
-    assert_eq!(names(&all), ["n1", "outside"]);
+    let servers: &[&str] = if std::env::var_os("CALLBOARD_TEST_AT_AGENT").is_some() { &["server"] } else { &[] };
+    assert_eq!(names(&all), [&["n1", "outside"], servers].concat());
     let filtered = GetNodesRequest { filter: Some("Node==outside"), near: Some("n1") };
     assert_eq!(names(&consul.get_nodes(filtered, None).await?.response), ["outside"]);
     let service = GetServiceNodesRequest { service: "rust", ..Default::default() };
@@ -119,6 +120,6 @@ async fn nodes(consul: &Consul, other: Consul) -> Outcome {
     left?;
     let after = after?;
     assert!(after.index > before.index && after.response.is_empty(), "{after:?}");
-    assert_eq!(names(&consul.get_nodes(GetNodesRequest::default(), None).await?.response), ["n1"]);
+    assert_eq!(names(&consul.get_nodes(GetNodesRequest::default(), None).await?.response), [&["n1"], servers].concat());
     Ok(())
 }

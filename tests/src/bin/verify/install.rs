@@ -13,7 +13,7 @@ use callboard_tests::needs;
 use crate::steps::{Outcome, run};
 
 /// Programs, and the Debian packages that contain them.
-const DEBIAN: [(&str, &str); 17] = [
+const DEBIAN: [(&str, &str); 18] = [
     ("ip", "iproute2"),
     ("redis-server", "redis-server"),
     ("prometheus", "prometheus"),
@@ -31,6 +31,7 @@ const DEBIAN: [(&str, &str); 17] = [
     ("pg_lsclusters", "postgresql"),
     ("testssl", "testssl.sh"),
     ("hexdump", "bsdextrautils"),
+    ("chromium", "chromium"),
 ];
 
 /// Python environments and their packages. Both Consul clients name their module `consul`, so each has its own
@@ -46,8 +47,18 @@ const PYTHON: [(&str, &[&str]); 7] = [
     ("requests", &["requests>=2,<3", "httpx[http2]<1", "aiohttp>=3,<4", "grpcio>=1.80,<2", "websockets>=16"]),
 ];
 
-/// npm packages and their versions.
-const NPM: [(&str, &str); 2] = [("consul", "2.0.1"), ("@grpc/grpc-js", "1.14.7")];
+/// npm packages and their versions. Those of the console's libraries have their types, and must match its `VENDORED.md`.
+const NPM: [(&str, &str); 9] = [
+    ("consul", "2.0.1"),
+    ("@grpc/grpc-js", "1.14.7"),
+    ("@grpc/grpc-js-xds", "1.14.1"),
+    ("playwright-core", "1.66.1"),
+    ("axe-core", "4.14.1"),
+    ("typescript", "7.1.2"),
+    ("preact", "11.3.0"),
+    ("@preact/signals", "2.11.4"),
+    ("htm", "3.1.1"),
+];
 
 /// The version of consul-template.
 const CONSUL_TEMPLATE: &str = "v0.41.1";
@@ -56,7 +67,7 @@ const CONSUL_TEMPLATE: &str = "v0.41.1";
 pub(crate) fn everything() -> Outcome {
     // The others may need programs of the Debian packages. They mostly wait for downloads, so they run side by side.
     let first = debian();
-    let others: [fn() -> Result<(), String>; 5] = [python, npm, rs_consul, go, spring];
+    let others: [fn() -> Result<(), String>; 5] = [python, npm, rs_consul, go, java];
     let others = std::thread::scope(|scope| {
         let running = others.map(|install| scope.spawn(install));
         running.map(|install| install.join().unwrap_or_else(|_| Err("an installation panicked".to_owned())))
@@ -69,7 +80,7 @@ pub(crate) fn everything() -> Outcome {
     }
 }
 
-// Compiling these takes far longer than running them, so they are not optimized.
+// Compiling these takes far longer than running them, so they are not optimized, whatever their own profiles say.
 
 /// Returns the path of cargo-deny, which checks licences and advisories.
 pub(crate) fn cargo_deny() -> Result<PathBuf, String> {
@@ -99,6 +110,7 @@ fn tool(name: &str, version: &str, options: &[&str]) -> Result<PathBuf, String> 
             return Err(format!("{name} is not installed; CI=true installs it"));
         }
         let mut install = cargo(&["install", "--quiet", "--locked", "--version", version, name]);
+        install.args(["--config", "profile.dev.package.'*'.opt-level=0"]);
         install.args(options).arg("--root").arg(&folder).env("CARGO_PROFILE_DEV_DEBUG", "0");
         done(install)?;
     }
@@ -176,16 +188,18 @@ fn rs_consul() -> Result<(), String> {
     done(command)
 }
 
-/// Builds the program that uses Consul's Go client, and consul-template, if Go is installed.
+/// Builds the programs that use Consul's Go client and gRPC, and consul-template, if Go is installed.
 fn go() -> Result<(), String> {
     if !in_path("go") {
         return Ok(());
     }
     let programs = cache("go/bin")?;
-    let mut client = Command::new("go");
-    client.args(["build", "-o"]).arg(programs.join("callboard-interop-go")).arg(".");
-    client.current_dir(workspace().join("tests/interop/go_client"));
-    done(client)?;
+    for (program, package) in [("callboard-interop-go", "."), ("callboard-interop-grpc", "./calls")] {
+        let mut build = Command::new("go");
+        build.args(["build", "-o"]).arg(programs.join(program)).arg(package);
+        build.current_dir(workspace().join("tests/interop/go_client"));
+        done(build)?;
+    }
     if programs.join("consul-template").is_file() {
         return Ok(());
     }
@@ -195,16 +209,40 @@ fn go() -> Result<(), String> {
     done(template)
 }
 
-/// Builds the Spring application, if Maven is installed.
+/// Builds the Spring application and fetches the libraries of the gRPC client, if Maven is installed. One after the other,
+/// because both write to Maven's cache.
+fn java() -> Result<(), String> {
+    if !in_path("mvn") {
+        return Ok(());
+    }
+    spring()?;
+    java_grpc()
+}
+
 fn spring() -> Result<(), String> {
     let folder = cache("spring")?;
-    if !in_path("mvn") || folder.join("shop-1.jar").is_file() {
+    if folder.join("shop-1.jar").is_file() {
         return Ok(());
     }
     let mut build = Command::new("mvn");
     build.args(["-q", "-B", "package"]).arg(format!("-Doutput={}", folder.display()));
     build.current_dir(workspace().join("tests/interop/spring"));
     done(build)
+}
+
+fn java_grpc() -> Result<(), String> {
+    let folder = workspace().join(".cache/java-grpc");
+    if folder.is_dir() {
+        return Ok(());
+    }
+    // Renamed when it is complete.
+    let incomplete = cache("java-grpc-incomplete")?;
+    let mut fetch = Command::new("mvn");
+    fetch.args(["-q", "-B", "dependency:copy-dependencies"]);
+    fetch.arg(format!("-DoutputDirectory={}", incomplete.display()));
+    fetch.current_dir(workspace().join("tests/interop/java_calls"));
+    done(fetch)?;
+    std::fs::rename(&incomplete, &folder).map_err(|error| format!("creating {}: {error}", folder.display()))
 }
 
 /// A folder in the cache of the checkout, created if missing.

@@ -32,17 +32,18 @@ pub(crate) struct Step {
     pub(crate) about: &'static str,
     /// Runs the step.
     pub(crate) run: fn() -> Outcome,
-    /// Whether it runs at the same time as the step before it: one of them computes while the other mostly waits.
-    pub(crate) beside: bool,
+    /// The step with which a run of all steps begins this one in the background. Its place in the list is where it is waited
+    /// for.
+    pub(crate) begins_with: Option<&'static str>,
 }
 
 impl Step {
-    const fn new(name: &'static str, about: &'static str, run: fn() -> Outcome) -> Step {
-        Step { name, about, run, beside: false }
+    pub(crate) const fn new(name: &'static str, about: &'static str, run: fn() -> Outcome) -> Step {
+        Step { name, about, run, begins_with: None }
     }
 
-    const fn beside(self) -> Step {
-        Step { beside: true, ..self }
+    const fn begins_with(self, step: &'static str) -> Step {
+        Step { begins_with: Some(step), ..self }
     }
 }
 
@@ -53,12 +54,11 @@ pub(crate) fn all() -> Vec<Step> {
         Step::new("clippy", "clippy reports no warning", clippy),
         Step::new("build", "all programs, tests, examples and benches compile", build),
         Step::new("tidy", "layers, import cycles and the form of source files", || suite("tidy")),
-        Step::new("deny", "licences, sources and advisories of the dependencies", deny),
-        Step::new("semver", "programs written for the released interface still compile", semver::check),
         Step::new("unit", "unit and integration tests of every package", unit),
         Step::new("doc-tests", "the examples in the documentation run", doc_tests),
         Step::new("facts", "documented facts about a single node", || suite("facts")),
-        Step::new("install", "installs the programs and packages that the next suites use", install::everything),
+        Step::new("install", "installs the programs and packages that the next suites use", install::everything)
+            .begins_with("fmt"),
         Step::new("contract", "the SDK against the test server, a real node and a cluster", || suite("contract")),
         Step::new("package", "every package contains its sources, readme and licences", package),
         Step::new("quickstart", "the program of the crate page, in a new project with the packaged crates", || {
@@ -68,15 +68,21 @@ pub(crate) fn all() -> Vec<Step> {
         Step::new("acl", "the rights of every endpoint", || suite("acl")),
         Step::new("cli", "the command line against real nodes", || suite("cli")),
         Step::new("e2e", "scenarios with real programs", || suite("e2e")),
+        Step::new("console", "the web console in a browser", || suite("console")),
         Step::new("interop", "clients and tools of other projects", || suite("interop")),
-        Step::new("features", "the SDK compiles with each of its features alone", features).beside(),
         Step::new("at-agent", "clients at a client agent instead of a server", at_agent),
         Step::new("conformance", "the conformance pages cover every operation", || suite("conformance")),
+        // Until here they run beside suites that mostly wait. Unit tests and the next steps measure times.
+        Step::new("deny", "licences, sources and advisories of the dependencies", deny).begins_with("facts"),
+        Step::new("features", "the SDK compiles with each of its features alone", features).begins_with("facts"),
+        Step::new("semver", "programs written for the released interface still compile", semver::check)
+            .begins_with("facts"),
         Step::new("sim", "simulated clients and servers, with printed seeds", || suite("sim")),
         Step::new("chaos", "faults in sequence under constant load", || suite("chaos")),
         Step::new("malformed", "a thousand malformed requests", || suite("malformed")),
         Step::new("durability", "kill -9 during writes, full disk, read-only folder", || suite("durability")),
         Step::new("linear", "linearizability of keys and locks, also during kills", || suite("linear")),
+        Step::new("presence", "killed processes leave at once, living ones never", || suite("presence")),
         Step::new("fuzz-smoke", "each fuzz target for a few seconds", fuzz_smoke),
         Step::new("doc", "the documentation builds without warnings", doc),
     ]
@@ -266,6 +272,8 @@ pub(crate) fn run(mut command: Command) -> Outcome {
         for line in
             String::from_utf8_lossy(&output.stderr).lines().chain(String::from_utf8_lossy(&output.stdout).lines())
         {
+            // A quiet test run prints a dot for each test, without a line break.
+            let line = line.trim_start_matches('.');
             if line.starts_with("skipped:") || line.starts_with("figure:") || line.starts_with("seed:") {
                 println!("   {line}");
             }

@@ -1,0 +1,39 @@
+//! The frame of the console, and the pages of services and nodes.
+
+use callboard_tests::node::Node;
+use serde_json::json;
+
+use crate::harness::run;
+
+#[test]
+fn services_and_nodes_are_shown_and_found() {
+    run("pages.mjs", Node::dev(), &[]);
+}
+
+#[test]
+fn operators_change_instances_and_rules() {
+    run("actions.mjs", Node::dev(), &[]);
+}
+
+#[test]
+fn text_of_users_stays_text() {
+    run("text.mjs", Node::dev(), &[]);
+}
+
+#[test]
+fn all_files_together_are_small() {
+    run("size.mjs", Node::dev(), &[]);
+}
+
+#[test]
+fn the_page_survives_its_server() {
+    let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    run("restart.mjs", Node::durable(folder.path()), &[]);
+}
+
+#[test]
+fn a_token_shows_what_it_may_do() {
+    let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let node = Node::guarded(folder.path(), json!({"default_policy": "deny"}));
+    run("token.mjs", node, &[callboard_tests::node::MANAGEMENT]);
+}

@@ -1,0 +1,119 @@
+//! The console at three servers and a client agent, with traffic through sidecars.
+//!
+//! `CALLBOARD_CONSOLE=5m` adds the long runs: every action by mouse and by keyboard among 3,000 instances, and the figures
+//! of a tab that stays open for that time.
+
+use std::process::Command;
+use std::time::Duration;
+
+use callboard_tests::member::{LONG, Member, wait_for_leader};
+use callboard_tests::node::MANAGEMENT;
+use callboard_tests::process::Process;
+use callboard_tests::{binaries, length};
+use serde_json::{Value, json};
+
+use crate::harness::{command, converse};
+
+/// Runs a script at `n1`. It can print `address NODE`, `kill NODE`, `start NODE` and `sidecar FLAGS`, and gets a line of JSON
+/// for each.
+fn run(script: &str, acl: &Value, variables: &[(&str, &str)]) {
+    let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let settings = json!({
+        "ui_config": {"enabled": true}, "connect": {"enabled": true}, "autopilot": {"cleanup_dead_servers": false}, "acl": acl,
+    });
+    let mut members = ["n1", "n2", "n3", "agent"].map(|name| {
+        let flags: &[&str] = if name == "agent" { &[] } else { &["-server", "-bootstrap-expect", "3"] };
+        Member::configured(name, folder.path(), flags, &settings.to_string())
+    });
+    members[1..].iter().for_each(|member| member.join(&members[0]));
+    members.iter().for_each(wait_for_leader);
+    members[..3].iter_mut().for_each(Member::keep_ports);
+    let Some(mut command) = command(script, members[0].http.address) else { return };
+    let mut sidecars = Vec::new();
+    converse(command.arg(MANAGEMENT).envs(variables.iter().copied()), |words| match words {
+        ["sidecar", flags @ ..] => {
+            sidecars.push(Process::start(
+                Command::new(binaries::sidecar()).args(flags).env("CALLBOARD_HTTP_TOKEN", MANAGEMENT),
+            ));
+            Some(sidecars.last()?.line(LONG))
+        }
+        [order @ ("address" | "kill" | "start"), name] => {
+            let member = members.iter_mut().find(|member| member.name == *name).expect("the node exists");
+            match *order {
+                "kill" => member.process.kill(),
+                "start" => member.restart(),
+                _ => {}
+            }
+            Some(json!(format!("http://{}", member.http.address)).to_string())
+        }
+        _ => None,
+    });
+}
+
+/// The length of the long runs, if they are wanted.
+fn long() -> Option<Duration> {
+    let length = length::from_env("CALLBOARD_CONSOLE", Duration::ZERO).unwrap_or_else(|error| panic!("{error}"));
+    (!length.is_zero()).then_some(length)
+}
+
+/// Runs a script among 3,000 instances, by mouse and by keyboard.
+fn run_in_fleet(script: &str, acl: &Value) {
+    if long().is_some() {
+        for input in ["mouse", "keyboard"] {
+            run(script, acl, &[("CALLBOARD_CONSOLE_INPUT", input)]);
+        }
+    }
+}
+
+#[test]
+fn traffic_is_shown_at_every_node_and_survives_the_leader() {
+    run("traffic.mjs", &json!({}), &[]);
+}
+
+#[test]
+fn long_traffic() {
+    run_in_fleet("traffic.mjs", &json!({}));
+}
+
+#[test]
+fn long_instances_and_rules() {
+    run_in_fleet("actions.mjs", &json!({}));
+}
+
+#[test]
+fn long_keys() {
+    run_in_fleet("keys.mjs", &json!({}));
+}
+
+#[test]
+fn long_sessions_events_and_intentions() {
+    run_in_fleet("cluster.mjs", &json!({}));
+}
+
+#[test]
+fn long_servers() {
+    run_in_fleet("servers.mjs", &json!({}));
+}
+
+#[test]
+fn long_access_control() {
+    // The harness joins the members without a token, before there is a leader.
+    let recovery = "9a1c6a52-7d0e-4b7b-8a55-3f2f6c1d0e44";
+    let tokens =
+        json!({"initial_management": MANAGEMENT, "agent": MANAGEMENT, "agent_recovery": recovery, "default": recovery});
+    run_in_fleet("access.mjs", &json!({"enabled": true, "default_policy": "deny", "tokens": tokens}));
+}
+
+#[test]
+fn long_every_page_at_three_widths() {
+    if long().is_some() {
+        run("widths.mjs", &json!({}), &[("CALLBOARD_CONSOLE_INPUT", "mouse")]);
+    }
+}
+
+#[test]
+fn long_figures() {
+    if let Some(length) = long() {
+        run("figures.mjs", &json!({}), &[("CALLBOARD_CONSOLE_SECONDS", &length.as_secs().to_string())]);
+    }
+}

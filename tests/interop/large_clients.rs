@@ -1,0 +1,119 @@
+//! Clients that take minutes to install or to run. They run with `CALLBOARD_ALL_CLIENTS=1`, and install themselves into `.cache`.
+#![allow(clippy::print_stdout, reason = "the suite prints figures")]
+
+use std::path::PathBuf;
+use std::process::Command;
+use std::time::Duration;
+
+use callboard_tests::binaries;
+use callboard_tests::node::{MANAGEMENT, Node};
+use callboard_tests::process::Process;
+use serde_json::json;
+
+use crate::guarded::restarted;
+use crate::page::Client;
+use crate::{file, free_port};
+
+const LIMIT: Duration = Duration::from_secs(180);
+const ANSIBLE: &str = "12.3.0";
+const PY_CONSUL: &str = "1.8.0";
+
+/// The folder for a client; none if these tests are not wanted.
+fn cache(name: &str) -> Option<PathBuf> {
+    if std::env::var_os("CALLBOARD_ALL_CLIENTS").is_none() {
+        println!("skipped: {name}, because CALLBOARD_ALL_CLIENTS is not set");
+        return None;
+    }
+    Some(binaries::workspace().join(".cache").join(name))
+}
+
+/// The programs of a Python environment with these packages.
+fn python_with(name: &str, packages: &[&str]) -> Option<PathBuf> {
+    let folder = cache(name)?;
+    if !folder.join("bin/pip").exists() {
+        succeed(Command::new("python3").args(["-m", "venv"]).arg(&folder));
+    }
+    let install = ["-m", "pip", "install", "--quiet", "--no-compile"];
+    succeed(Command::new(folder.join("bin/python")).args(install).args(packages));
+    Some(folder.join("bin"))
+}
+
+#[track_caller]
+fn succeed(command: &mut Command) -> String {
+    let output = command.output().expect("starting the program succeeds");
+    let said = String::from_utf8_lossy(&output.stdout).into_owned();
+    assert!(output.status.success(), "{command:?}: {said}{}", String::from_utf8_lossy(&output.stderr));
+    said
+}
+
+#[test]
+fn ansible_creates_changes_and_removes_everything() {
+    // The module `consul` extends a class that py-consul 1.8 does not have.
+    let Some(programs) = python_with("ansible", &["py-consul==1.2.4", &format!("ansible=={ANSIBLE}")]) else { return };
+    let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let node = Node::guarded(folder.path(), json!({"default_policy": "deny"}));
+    let key = succeed(Command::new("sh").args(["-c", "openssl genrsa 2048 | openssl rsa -pubout"]));
+    let agent = json!({"host": "127.0.0.1", "port": node.http.address.port(), "token": MANAGEMENT});
+    let mut play = Command::new(programs.join("python"));
+    play.args(["-m", "ansible", "playbook", "-e", &json!({"agent": agent, "public_key": key}).to_string()]);
+    let said = succeed(play.arg(file("ansible.yml")).env("ANSIBLE_HOME", folder.path()).env("LC_ALL", "C.UTF-8"));
+    let mut client = Client::new("Ansible, community.general").version(ANSIBLE);
+    for task in said.lines().filter_map(|line| line.strip_prefix("TASK [")?.split(']').next()) {
+        client.did(task);
+    }
+    client.hold();
+}
+
+#[test]
+fn the_suite_of_py_consul_passes() {
+    let Some(programs) = python_with("py-consul-suite", &["aiohttp", "pytest", "pytest-asyncio", "requests"]) else {
+        return;
+    };
+    let (python, folder) =
+        (programs.join("python"), tempfile::tempdir().expect("creating a temporary folder succeeds"));
+    let download = ["-m", "pip", "download", "--no-deps", "--no-binary=py-consul", &format!("py-consul=={PY_CONSUL}")];
+    succeed(Command::new(&python).args(download).current_dir(&folder));
+    let archive = format!("py_consul-{PY_CONSUL}.tar.gz");
+    succeed(Command::new("tar").args(["--strip-components=1", "-xf", &archive]).current_dir(&folder));
+    std::fs::copy(file("py_consul_nodes.py"), folder.path().join("conftest.py")).expect("copying succeeds");
+    // Its checks name a fixed port, so it gets a network of its own.
+    let network = callboard_tests::namespace::Namespace::make("py-consul").expect("root creates a network namespace");
+    let mut suite = network.inside(&python);
+    suite.args(["-m", "pytest", "-q", "--tb=short", "-o", "addopts="]).env("CALLBOARD", binaries::control());
+    let said = succeed(suite.current_dir(&folder));
+    println!("figure: the suite of py-consul {PY_CONSUL}: {}", said.lines().last().unwrap_or_default());
+}
+
+#[test]
+fn the_java_client_works_over_tls_and_through_an_outage() {
+    let Some(libraries) = cache("java-consul-client") else { return };
+    let fetch = ["-q", "-B", "dependency:copy-dependencies", &format!("-DoutputDirectory={}", libraries.display())];
+    succeed(Command::new("mvn").args(fetch).current_dir(file("java_client")));
+    let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    for line in ["tls ca create", "tls cert create -server"] {
+        succeed(Command::new(binaries::control()).args(line.split(' ')).current_dir(&folder));
+    }
+    let path = |name: &str| folder.path().join(name);
+    let settings = json!({
+        "ports": {"https": free_port()},
+        "tls": {"https": {"cert_file": path("dc1-server-consul-0.pem"), "key_file": path("dc1-server-consul-0-key.pem")}},
+        "acl": {"enabled": true, "default_policy": "deny", "tokens": {"initial_management": MANAGEMENT}},
+    });
+    let node = Node::durable_with(&path("data"), &["-hcl", &settings.to_string()]);
+    let mut java = Command::new("java");
+    java.arg("-cp").arg(libraries.join("*")).arg(file("java_client/Uses.java"));
+    java.arg(format!("https://127.0.0.1:{}", node.https_port())).arg(path("consul-agent-ca.pem")).arg(MANAGEMENT);
+    let mut process = Process::start(&mut java);
+    let mut client = Client::new("consul-client, Java").version("1.5.3");
+    let mut read_until = |end: &str| {
+        std::iter::repeat_with(|| process.line(LIMIT))
+            .take_while(|line| line != end)
+            .for_each(|line| client.did(&line));
+    };
+    read_until("waiting");
+    let node = restarted(node);
+    let _ = node.http.put("/v1/kv/config/greeting", "after").ok();
+    read_until("done");
+    assert!(process.wait(LIMIT).success());
+    client.hold();
+}
