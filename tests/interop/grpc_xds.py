@@ -95,22 +95,29 @@ def near(part, whole, share, slack=0.12):
 
 
 def under_load(caller, change):
-    """Calls from four threads while something changes, and returns what failed."""
-    over, results = threading.Event(), collections.Counter()
+    """Calls from four threads before, while and after something changes, and returns what failed."""
+    over, results = threading.Event(), []
 
     def load():
         while not over.is_set():
-            results[caller.once()] += 1
+            results.append(caller.once())
+
+    def more_calls():
+        enough = len(results) + 100
+        until("a hundred more calls have ended", lambda: len(results) >= enough)
 
     threads = [threading.Thread(target=load) for _ in range(4)]
     for thread in threads:
         thread.start()
-    change()
-    over.set()
-    for thread in threads:
-        thread.join()
-    assert sum(results.values()) > 100, results
-    return {answer: count for answer, count in results.items() if ":" in answer}
+    try:
+        more_calls()
+        change()
+        more_calls()
+    finally:
+        over.set()
+        for thread in threads:
+            thread.join()
+    return collections.Counter(answer for answer in results if ":" in answer)
 
 
 def rules():
