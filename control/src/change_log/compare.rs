@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use callboard_proto::config_entry::EntryKind;
 use callboard_proto::kv::KvEntry;
 use callboard_proto::text::Text;
-use callboard_proto::{Check, Index, Instance, NodeName};
+use callboard_proto::{Check, CheckId, Index, Instance, NodeName};
 
 use super::row::{Change, ChangeRow, RowKind};
 use super::subject::{Subject, Subjects};
@@ -17,6 +17,7 @@ pub(super) struct Difference {
     /// In the order of their causes: nodes, services, instances, checks, keys.
     pub(super) rows: Vec<ChangeRow>,
     pub(super) subjects: Subjects,
+    pub(super) removed_checks: Vec<(NodeName, CheckId)>,
 }
 
 /// Compares a state with an earlier one, of which it is no replacement.
@@ -99,6 +100,7 @@ impl Difference {
                 }
                 // A check that goes with its instance or its node is not worth a row.
                 RowChange::Removed(check) => {
+                    self.removed_checks.push((check.node.clone(), check.id.clone()));
                     (check, is_registered(after, check).then_some(Change::Removed), Some(check.status))
                 }
             };

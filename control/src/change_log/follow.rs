@@ -117,11 +117,11 @@ pub async fn follow(log: ChangeLog, cluster: Cluster, events: Events, stop: Canc
             subjects.add(Subject::Events);
         }
         let now = cluster.registry();
-        let mut rows = Vec::new();
+        let (mut rows, mut removed_checks) = (Vec::new(), Vec::new());
         if now.restore_generation() == seen.restore_generation() {
             let found = compare(&seen, &now);
             subjects.add_all(&found.subjects);
-            rows = found.rows;
+            (rows, removed_checks) = (found.rows, found.removed_checks);
         } else {
             log.restart(now.index());
             rows.push(ChangeRow::new(now.index(), RowKind::Registry, Change::Restored));
@@ -142,6 +142,7 @@ pub async fn follow(log: ChangeLog, cluster: Cluster, events: Events, stop: Canc
             rows.clear();
         }
         log.record(seen.index(), rows, subjects);
+        removed_checks.iter().for_each(|(node, check)| log.shared.journal.lock().check_removed(node, check));
         tokio::select! {
             () = stop.cancelled() => return,
             () = tokio::time::sleep(GATHER) => {}

@@ -17,6 +17,8 @@ const CHECK_ROWS_MAX: usize = 20;
 /// The most rows of all checks, and the size of their outputs in bytes.
 const CHECKS_MAX: usize = 20_000;
 const OUTPUTS_MAX: usize = 8 << 20;
+/// The most removed checks whose rows are kept.
+const REMOVED_MAX: usize = 1000;
 /// The longest kept output of a check, in bytes.
 const OUTPUT_MAX: usize = 1024;
 
@@ -46,6 +48,14 @@ impl Journal {
         rows.push_back(Arc::new(row));
     }
 
+    /// Records that a check is no longer registered, after its last row.
+    pub(super) fn check_removed(&mut self, node: &NodeName, check: &CheckId) {
+        self.checks.removed.push_back(((node.folded(), check.clone()), self.last));
+        if self.checks.removed.len() > REMOVED_MAX {
+            self.checks.forget_oldest_removed();
+        }
+    }
+
     /// The selected rows after an id, oldest first. Without a certain check, only the last rows of all checks.
     pub(super) fn list(&self, filter: &RowFilter, after: u64) -> Vec<Arc<ChangeRow>> {
         let groups = [&self.catalog, &self.keys, &self.cluster];
@@ -69,6 +79,8 @@ impl Journal {
 struct CheckRows {
     by_id: BTreeMap<u64, Arc<ChangeRow>>,
     of_check: HashMap<(NodeName, CheckId), VecDeque<u64>>,
+    /// Removed checks, the oldest first, each with the last id at that time.
+    removed: VecDeque<((NodeName, CheckId), u64)>,
     /// The size of all outputs.
     bytes: usize,
 }
@@ -88,6 +100,13 @@ impl CheckRows {
             let Some(oldest) = self.by_id.keys().next().copied() else { break };
             self.remove(oldest);
         }
+    }
+
+    /// A check with a newer row has returned, and keeps its history.
+    fn forget_oldest_removed(&mut self) {
+        let Some((key, last)) = self.removed.pop_front() else { return };
+        let ids = self.of_check.get(&key).filter(|ids| ids.back() <= Some(&last)).cloned();
+        ids.into_iter().flatten().for_each(|id| self.remove(id));
     }
 
     /// Removes the oldest row of some check.
@@ -154,6 +173,21 @@ mod tests {
         assert_eq!(of("flaps").len(), CHECK_ROWS_MAX);
         assert_eq!(of("calm").len(), 1);
         assert_eq!(of("calm")[0].output.len(), OUTPUT_MAX);
+    }
+
+    #[test]
+    fn only_the_last_removed_checks_keep_their_history() {
+        let mut journal = Journal::default();
+        let come_and_go = |journal: &mut Journal, id: &str| {
+            let ChangeRow { node, check: name, .. } = check(id, "");
+            journal.add(check(id, ""), 1);
+            journal.check_removed(&node, &name);
+        };
+        come_and_go(&mut journal, "returns");
+        journal.add(check("returns", ""), 1);
+        (0..=REMOVED_MAX).for_each(|n| come_and_go(&mut journal, &n.to_string()));
+        let rows = |check: &str| journal.list(&RowFilter { check: check.into(), ..RowFilter::default() }, 0).len();
+        assert_eq!(["returns", "0", "1"].map(rows), [2, 0, 1]);
     }
 
     #[test]

@@ -5,6 +5,8 @@
 //! dropped. So the slot of a live instance never changes, and a restarted instance gets its old slot back. A limited
 //! number of services without instances is remembered, too.
 
+use std::sync::Arc;
+
 use callboard_proto::{Index, InstanceId, NodeName, ServiceName};
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
@@ -21,9 +23,11 @@ type InstanceKey = (NodeName, InstanceId);
 /// The slots of all services, by folded name.
 #[derive(Debug, Clone, Default)]
 pub(in super::super) struct SlotTable {
-    services: OrdMap<ServiceName, Slots>,
-    /// The services without instances, the oldest first.
-    gone: OrdSet<(Index, ServiceName)>,
+    services: OrdMap<ServiceName, Arc<Slots>>,
+    /// The services without instances, as rows, which need a tenth of the memory.
+    gone: OrdMap<ServiceName, Arc<SlotRows>>,
+    /// The same, the oldest first.
+    gone_order: OrdSet<(Option<Index>, ServiceName)>,
 }
 
 /// The slots of one service.
@@ -35,43 +39,49 @@ pub(in super::super) struct Slots {
     /// Removed instances, the oldest first.
     departed: OrdMap<u64, InstanceKey>,
     free: IdAllocator,
-    /// The index at which its last instance was removed, if none is left.
-    gone: Option<Index>,
 }
 
 /// The slots of one service in a checkpoint.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub(in super::super) struct SlotRows {
     service: ServiceName,
     held: Vec<(InstanceKey, u32)>,
     /// In the order of removal.
     kept: Vec<(InstanceKey, u32)>,
+    /// The index at which its last instance was removed, if none is left.
     gone: Option<Index>,
 }
 
 impl SlotTable {
     /// Assigns a slot to an instance. `service` is a folded name.
     pub(in super::super) fn join(&mut self, service: &ServiceName, place: &InstanceKey) {
-        let slots = self.services.entry(service.clone()).or_default();
-        if let Some(at) = slots.gone.take() {
-            self.gone.remove(&(at, service.clone()));
-        }
-        slots.join(place);
+        let slots = self.services.entry(service.clone()).or_insert_with(|| {
+            let Some(rows) = self.gone.remove(service) else { return Arc::default() };
+            self.gone_order.remove(&(rows.gone, service.clone()));
+            Arc::new(Slots::from_rows(&rows).expect("the rows were made of slots, or checked when they were read"))
+        });
+        Arc::make_mut(slots).join(place);
     }
 
     /// Reserves the slot of a removed instance.
     pub(in super::super) fn leave(&mut self, service: &ServiceName, place: &InstanceKey, at: Index) {
         let Some(slots) = self.services.get_mut(service) else { return };
-        slots.leave(place);
+        Arc::make_mut(slots).leave(place);
         if !slots.held.is_empty() {
             return;
         }
-        slots.gone = Some(at);
-        self.gone.insert((at, service.clone()));
+        let rows = SlotRows { gone: Some(at), ..slots.rows(service) };
+        self.services.remove(service);
+        self.remember(rows);
         while self.gone.len() > GONE_MAX {
-            let Some((_, service)) = self.gone.remove_min() else { break };
-            self.services.remove(&service);
+            let Some((_, service)) = self.gone_order.remove_min() else { break };
+            self.gone.remove(&service);
         }
+    }
+
+    fn remember(&mut self, rows: SlotRows) {
+        self.gone_order.insert((rows.gone, rows.service.clone()));
+        self.gone.insert(rows.service.clone(), Arc::new(rows));
     }
 
     /// The number of used slots.
@@ -83,68 +93,78 @@ impl SlotTable {
         self.services.get(&service.folded())?.held.get(place).copied()
     }
 
+    /// The rows of all services, by name.
     pub(in super::super) fn rows(&self) -> Vec<SlotRows> {
-        let kept = |slots: &Slots| {
-            let departed = slots.departed.values();
-            departed.filter_map(|place| Some((place.clone(), slots.kept.get(place)?.1))).collect()
-        };
-        self.services
-            .iter()
-            .map(|(service, slots)| SlotRows {
-                service: service.clone(),
-                held: slots.held.iter().map(|(place, slot)| (place.clone(), *slot)).collect(),
-                kept: kept(slots),
-                gone: slots.gone,
-            })
-            .collect()
+        let live = self.services.iter().map(|(service, slots)| slots.rows(service));
+        let mut rows: Vec<SlotRows> = live.chain(self.gone.values().map(|rows| (**rows).clone())).collect();
+        rows.sort_unstable_by(|one, other| one.service.cmp(&other.service));
+        rows
     }
 
     /// Builds the table from [`Self::rows`].
     pub(in super::super) fn from_rows(rows: Vec<SlotRows>) -> Result<SlotTable, String> {
         let mut table = SlotTable::default();
         for row in rows {
-            let used = row.held.iter().chain(&row.kept).map(|(_, slot)| *slot).collect();
-            let twice = || format!("a slot of service {} is given twice", row.service);
-            let free = IdAllocator::with_used(used).ok_or_else(twice)?;
-            let held = row.held.into_iter().collect();
-            let mut slots = Slots { gone: row.gone, free, held, ..Slots::default() };
-            for (order, (place, slot)) in (0..).zip(row.kept) {
-                slots.kept.insert(place.clone(), (order, slot));
-                slots.departed.insert(order, place);
+            let slots = Slots::from_rows(&row)?;
+            match row.gone {
+                Some(_) => table.remember(row),
+                None => drop(table.services.insert(row.service, Arc::new(slots))),
             }
-            if let Some(at) = slots.gone {
-                table.gone.insert((at, row.service.clone()));
-            }
-            table.services.insert(row.service, slots);
         }
         Ok(table)
     }
 
     /// Checks that slots are unique and the limits hold.
     pub(in super::super) fn verify(&self) -> Result<(), String> {
-        let fact = |holds: bool, text: &dyn Fn() -> String| if holds { Ok(()) } else { Err(text()) };
-        for (service, slots) in &self.services {
-            let (live, kept) = (slots.held.len(), slots.kept.len());
-            let mut used = OrdSet::new();
-            for slot in slots.held.values().chain(slots.kept.values().map(|(_, slot)| slot)) {
-                fact(used.insert(*slot).is_none(), &|| format!("slot {slot} of service {service} is given twice"))?;
-            }
-            let free = IdAllocator::with_used(used.into_iter().collect());
-            let whole = free.is_some_and(|free| free == slots.free);
-            fact(whole, &|| format!("service {service} has slots that are given and free, or neither"))?;
-            let bounded = kept <= live.max(KEPT_MIN) && kept == slots.departed.len();
-            fact(bounded, &|| format!("service {service} remembers {kept} beside {live}"))?;
-            let both = slots.kept.keys().any(|place| slots.held.contains_key(place));
-            fact(!both, &|| format!("service {service} keeps a slot for who is there"))?;
-            let noted = slots.gone.is_none_or(|at| self.gone.contains(&(at, service.clone())));
-            fact((live == 0) == slots.gone.is_some() && noted, &|| format!("service {service} is gone or is not"))?;
+        self.services.iter().try_for_each(|(service, slots)| slots.verify(service, false))?;
+        self.gone.iter().try_for_each(|(service, rows)| Slots::from_rows(rows)?.verify(service, true))?;
+        let is_gone = |(at, service): &(Option<Index>, ServiceName)| {
+            self.gone.get(service).is_some_and(|rows| rows.gone == *at) && !self.services.contains_key(service)
+        };
+        let count = self.gone.len();
+        match count <= GONE_MAX && count == self.gone_order.len() && self.gone_order.iter().all(is_gone) {
+            true => Ok(()),
+            false => Err("services that are gone disagree".to_owned()),
         }
-        let gone = self.services.values().filter(|slots| slots.gone.is_some()).count();
-        fact(gone == self.gone.len() && gone <= GONE_MAX, &|| "services that are gone disagree".to_owned())
     }
 }
 
 impl Slots {
+    fn rows(&self, service: &ServiceName) -> SlotRows {
+        SlotRows {
+            service: service.clone(),
+            held: self.held.iter().map(|(place, slot)| (place.clone(), *slot)).collect(),
+            kept: self.departed.values().filter_map(|place| Some((place.clone(), self.kept.get(place)?.1))).collect(),
+            gone: None,
+        }
+    }
+
+    fn from_rows(rows: &SlotRows) -> Result<Slots, String> {
+        let used = rows.held.iter().chain(&rows.kept).map(|(_, slot)| *slot).collect();
+        let twice = || format!("a slot of service {} is given twice", rows.service);
+        let free = IdAllocator::with_used(used).ok_or_else(twice)?;
+        let mut slots = Slots { free, held: rows.held.iter().cloned().collect(), ..Slots::default() };
+        for (order, (place, slot)) in (0..).zip(&rows.kept) {
+            slots.kept.insert(place.clone(), (order, *slot));
+            slots.departed.insert(order, place.clone());
+        }
+        Ok(slots)
+    }
+
+    fn verify(&self, service: &ServiceName, is_gone: bool) -> Result<(), String> {
+        let (live, kept) = (self.held.len(), self.kept.len());
+        let used = self.held.values().chain(self.kept.values().map(|(_, slot)| slot));
+        let fault = match IdAllocator::with_used(used.copied().collect()) {
+            None => "has a slot that is given twice",
+            Some(free) if free != self.free => "has slots that are given and free, or neither",
+            _ if kept > live.max(KEPT_MIN) || kept != self.departed.len() => "has a wrong number of reservations",
+            _ if self.kept.keys().any(|place| self.held.contains_key(place)) => "reserves a slot for a live instance",
+            _ if is_gone != (live == 0) => "is gone although it has instances, or the reverse",
+            _ => return Ok(()),
+        };
+        Err(format!("service {service} {fault}"))
+    }
+
     fn join(&mut self, place: &InstanceKey) {
         let slot = match self.kept.remove(place) {
             Some((order, slot)) => {
@@ -201,6 +221,17 @@ mod tests {
     }
 
     #[test]
+    fn a_service_that_returns_has_its_reservations() {
+        let mut table = SlotTable::default();
+        (0..3).for_each(|n| table.join(&service(), &place(n)));
+        (0..3).for_each(|n| table.leave(&service(), &place(n), Index(1)));
+        let mut table = SlotTable::from_rows(table.rows()).unwrap();
+        [7, 2].into_iter().for_each(|n| table.join(&service(), &place(n)));
+        assert_eq!((slot(&table, 7), slot(&table, 2)), (Some(3), Some(2)));
+        assert_eq!((table.gone.len(), table.verify()), (0, Ok(())));
+    }
+
+    #[test]
     fn the_longest_departed_is_forgotten_first() {
         let mut table = SlotTable::default();
         (0..18).for_each(|n| table.join(&service(), &place(n)));
@@ -222,7 +253,7 @@ mod tests {
             table.join(&service, &place(0));
             table.leave(&service, &place(0), Index(n));
         }
-        assert_eq!((table.services.len(), table.gone.len()), (GONE_MAX, GONE_MAX));
+        assert_eq!((table.services.len(), table.gone.len()), (0, GONE_MAX));
         assert_eq!(table.verify(), Ok(()));
     }
 
