@@ -10,6 +10,7 @@ use callboard_proto::{Check, CheckId, Index, Instance, InstanceId, Node, NodeNam
 
 use super::adopt::registers_itself;
 use super::attempt::Attempt;
+use super::effect::Effect;
 use super::entry::{Entry, Key, Registered, Writer, is_of_agent, same_check, same_service};
 use crate::identity::CONSUL_SERVICE;
 use crate::registry::{Command, Missing, NodeUpdate, Prune, Registration, Registry};
@@ -19,14 +20,6 @@ use crate::registry::{Command, Missing, NodeUpdate, Prune, Registration, Registr
 pub(super) struct Entries {
     node: NodeName,
     by_key: BTreeMap<Key, Entry>,
-}
-
-/// What a command does to the registry with all entries of this node.
-pub(super) struct Effect<'a> {
-    pub(super) before: &'a Registry,
-    pub(super) after: &'a Registry,
-    /// The registry itself, if it has the command.
-    pub(super) written: Option<&'a Registry>,
 }
 
 impl Entries {

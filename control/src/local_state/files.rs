@@ -191,7 +191,7 @@ mod tests {
         let (id, attempt) = (AttemptId::random(), Attempt { keys: vec![key(1)], removes: false, writer: Writer::Node });
         let many: Vec<Record> = (0..20_000).map(|_| put(2)).collect();
         write(dir.path(), &[&[Record::Begin(id, attempt), put(1)], &many, &[put(3)]]).await;
-        assert!(fs::metadata(dir.path().join(JOURNAL)).unwrap().len() < 1000);
+        assert_eq!(fs::read_to_string(dir.path().join(JOURNAL)).unwrap().matches('\n').count(), 4);
         assert_eq!(read(dir.path()), (vec![key(1), key(2), key(3)], 1, false));
         write(dir.path(), &[&[Record::End(id), Record::Entry(key(2), None)]]).await;
         assert_eq!(read(dir.path()), (vec![key(1), key(3)], 0, false));
@@ -202,8 +202,10 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join(JOURNAL);
         write(dir.path(), &[&[put(1), put(2)]]).await;
-        let lines = fs::read(&path).unwrap();
-        fs::write(&path, &lines[..lines.len() - 5]).unwrap();
+        let mut lines = fs::read(&path).unwrap();
+        let end = lines.iter().rposition(|byte| *byte == b'\n').unwrap();
+        lines[end - 4..].fill(0);
+        fs::write(&path, &lines).unwrap();
         write(dir.path(), &[&[put(3)]]).await;
         assert_eq!(read(dir.path()), (vec![key(1), key(3)], 0, false));
         fs::write(&path, fs::read_to_string(&path).unwrap().replace("i1", "i9")).unwrap();

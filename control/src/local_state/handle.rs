@@ -19,7 +19,8 @@ use tracing::{debug, warn};
 
 use super::adopt::registered_on;
 use super::attempt::{Attempt, AttemptId};
-use super::entries::{Effect, Entries};
+use super::effect::{Effect, after, has_added};
+use super::entries::Entries;
 use super::entry::{Entry, Key, Writer, same_check, same_service};
 use super::files::Files;
 use super::journal::Survives;
@@ -196,11 +197,11 @@ impl LocalState {
         let write = {
             let (local, writer, command) = (self.clone(), writer.clone(), command.clone());
             async move |answer: Answer| {
-                let attempt = match local.begin(&writer, &command).await {
+                let mut attempt = match local.begin(&writer, &command).await {
                     Ok(attempt) => attempt,
                     Err(error) => return answer.take().then_some(Err(error)),
                 };
-                let done = local.write_to_registry(&writer, &command, &answer).await;
+                let done = local.write_to_registry(&writer, &command, &answer, &mut attempt).await;
                 if let Some(id) = attempt {
                     local.end(id);
                 }
@@ -233,12 +234,13 @@ impl LocalState {
         }
     }
 
-    /// Returns `None` if the client was answered meanwhile.
+    /// Returns `None` if the client was answered meanwhile. Takes the attempt if its end is stored with the result.
     async fn write_to_registry(
         &self,
         writer: &Writer,
         command: &Command,
         answer: &Answer,
+        attempt: &mut Option<AttemptId>,
     ) -> Option<Result<Written, WriteError>> {
         // With what the registry has lost: the command may add to it.
         let before = self.view();
@@ -252,9 +254,16 @@ impl LocalState {
         // An earlier write that may still take effect must not bring back what this one removes.
         let settled = self.shared.unsettled.load(Ordering::Acquire) == 0;
         let registry = self.shared.cluster.registry();
-        let after = after(&before, command).map_or_else(|_| registry.clone(), Arc::new);
+        let after = match has_added(&before, command, &registry) {
+            true => registry.clone(),
+            false => after(&before, command).map_or_else(|_| registry.clone(), Arc::new),
+        };
         let effect = Effect { before: &before, after: &after, written: Some(&*registry).filter(|_| settled) };
-        Some(self.record(command, &effect, writer).await.map(|()| Written::Registry))
+        let changed = self.record(command, &effect, writer);
+        // The states are freed before the wait for the disk.
+        drop((before, after, registry));
+        let ended = attempt.take_if(|_| !changed.is_empty());
+        Some(self.store_with(changed, ended.map(Record::End)).await.map(|()| Written::Registry))
     }
 
     /// Stores a write for `sync`, without waiting for a leader.
@@ -265,7 +274,7 @@ impl LocalState {
         let before = self.view();
         let after = after(&before, &command).map_err(Error::Refused)?;
         let effect = Effect { before: &before, after: &after, written: None };
-        self.record(&command, &effect, &writer).await?;
+        self.store(self.record(&command, &effect, &writer)).await?;
         self.shared.wake.notify_one();
         Ok(Written::Locally)
     }
@@ -365,7 +374,8 @@ impl LocalState {
         self.shared.cluster.propose_for(token, command).await
     }
 
-    async fn record(&self, command: &Command, effect: &Effect<'_>, writer: &Writer) -> Result<(), WriteError> {
+    /// Takes over the effect of a command. Returns the keys to store.
+    fn record(&self, command: &Command, effect: &Effect<'_>, writer: &Writer) -> Vec<Key> {
         let changed = {
             let mut entries = self.shared.entries.lock();
             let changed = entries.record(command, effect, writer);
@@ -383,16 +393,22 @@ impl LocalState {
             }
             !outdated
         });
-        self.store(changed).await
+        changed
     }
 
     /// Writes the present state of entries to disk.
     pub(super) async fn store(&self, keys: Vec<Key>) -> Result<(), WriteError> {
+        self.store_with(keys, None).await
+    }
+
+    async fn store_with(&self, keys: Vec<Key>, last: Option<Record>) -> Result<(), WriteError> {
         let Some(files) = self.shared.files.as_ref().filter(|_| !keys.is_empty()) else { return Ok(()) };
         let stored = {
             // Within the lock, so that the newest state of an entry is the last in the journal.
             let entries = self.shared.entries.lock();
-            files.journal.append(&records(&entries, &keys), Survives::PowerFailure)
+            let mut records = records(&entries, &keys);
+            records.extend(last);
+            files.journal.append(&records, Survives::PowerFailure)
         };
         Ok(stored.await?)
     }
@@ -417,15 +433,6 @@ impl LocalState {
 /// The present state of entries, for the journal.
 fn records(entries: &Entries, keys: &[Key]) -> Vec<Record> {
     keys.iter().map(|key| Record::Entry(key.clone(), entries.get(key).cloned())).collect()
-}
-
-/// The state after a command.
-fn after(before: &Registry, command: &Command) -> Result<Registry, Refusal> {
-    let mut after = before.clone();
-    match after.apply(command.clone(), &mut ChangedTopics::default()) {
-        Outcome::Refused(refusal) => Err(refusal),
-        _ => Ok(after),
-    }
 }
 
 /// The right to answer the client of a write, which only one of two tasks gets.

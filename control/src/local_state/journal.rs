@@ -15,6 +15,8 @@ use crate::private_files;
 /// The file is compacted when it has grown by this factor, and to at least this many bytes.
 const GROWTH: u64 = 4;
 const COMPACT_MIN: u64 = 1 << 20;
+/// Written ahead of the lines: a sync within them need not wait for the journal of the file system.
+static ZEROS: [u8; 64 << 10] = [0; 64 << 10];
 
 /// What a record survives once it is acknowledged.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -37,7 +39,7 @@ impl Journal {
     /// Continues a file after its first `length` bytes.
     pub(super) fn open(path: PathBuf, length: u64) -> io::Result<Journal> {
         let (sender, queue) = mpsc::channel();
-        let mut writer = Writer { path, file: None, length, compact_at: COMPACT_MIN };
+        let mut writer = Writer { path, file: None, length, allocated: length, compact_at: COMPACT_MIN };
         std::thread::Builder::new().name("local-state".into()).spawn(move || {
             while let Ok(first) = queue.recv() {
                 writer.append(std::iter::once(first).chain(queue.try_iter()).collect());
@@ -66,6 +68,8 @@ struct Writer {
     /// `None` after a failure, which may have left a part of a line.
     file: Option<File>,
     length: u64,
+    /// The length with the zeros.
+    allocated: u64,
     compact_at: u64,
 }
 
@@ -94,11 +98,17 @@ impl Writer {
                 // A compacted file is shorter.
                 self.length = self.length.min(file.metadata()?.len());
                 file.set_len(self.length)?;
+                self.allocated = self.length;
                 file
             }
         };
         file.write_all_at(lines, self.length)?;
-        self.length += lines.len() as u64;
+        let end = self.length + lines.len() as u64;
+        if end > self.allocated {
+            file.write_all_at(&ZEROS, end)?;
+            self.allocated = end + ZEROS.len() as u64;
+        }
+        self.length = end;
         Ok(self.file.insert(file))
     }
 

@@ -9,6 +9,7 @@
 
 mod adopt;
 mod attempt;
+mod effect;
 mod entries;
 mod entry;
 mod files;

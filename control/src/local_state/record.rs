@@ -51,7 +51,7 @@ pub(super) struct Contents {
 }
 
 impl Contents {
-    /// Reads lines. An incomplete last one is a write that was never acknowledged.
+    /// Reads lines. An incomplete last one is unused space, or a write that was never acknowledged.
     pub(super) fn parse(lines: &[u8]) -> Contents {
         let mut contents = Contents::default();
         for line in lines.split_inclusive(|byte| *byte == b'\n').filter(|line| line.ends_with(b"\n")) {

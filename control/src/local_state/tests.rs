@@ -13,7 +13,8 @@ use proptest::prelude::*;
 
 use super::adopt::registered_on;
 use super::attempt::Attempt;
-use super::entries::{Effect, Entries};
+use super::effect::{Effect, after, has_added};
+use super::entries::Entries;
 use super::entry::{Entry, Key, Writer};
 use crate::identity::{alive_check, server_instance};
 use crate::registry::{ChangedTopics, Command, Missing, NodeUpdate, Outcome, Prune, Registration, Registry};
@@ -427,5 +428,18 @@ fn after_a_restart_only_a_recent_heartbeat_counts() {
         let Entry::Registered(registered) = entry else { panic!("it is registered") };
         let statuses: Vec<_> = registered.checks.iter().map(|check: &Arc<Check>| check.status).collect();
         assert_eq!(statuses, [expected], "{stopped:?}");
+    }
+}
+
+#[test]
+fn the_registry_stands_for_the_effect_only_of_a_new_service_that_it_has_unchanged() {
+    let (empty, command) = (Registry::default(), register(Some(instance(1, 80)), vec![check(1, 1, 10)], false));
+    let written = after(&empty, &command).unwrap();
+    assert!(has_added(&empty, &command, &written));
+    assert!(!has_added(&written, &command, &written), "this node may know more checks of it");
+    assert!(!has_added(&empty, &command, &empty), "another client removed it meanwhile");
+    for (port, checks) in [(81, vec![check(1, 1, 10)]), (80, vec![check(1, 1, 20)]), (80, vec![check(2, 1, 10)])] {
+        let changed = after(&written, &register(Some(instance(1, port)), checks, false)).unwrap();
+        assert!(!has_added(&empty, &command, &changed), "another client changed it meanwhile");
     }
 }
