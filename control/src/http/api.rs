@@ -16,6 +16,7 @@ use super::last_answers::LastAnswers;
 use super::limits::HttpLimits;
 use super::reply::Failure;
 use super::response_cache::ResponseCache;
+use super::turns::Turns;
 use crate::acl::{Access, Acl, Secret, UnknownToken};
 use crate::change_log::ChangeLog;
 use crate::check::Checks;
@@ -91,6 +92,7 @@ pub struct Api {
     pub(super) reload: Reload,
     pub(super) stop: CancellationToken,
     pub(super) answers: ResponseCache,
+    pub(super) turns: Turns,
     pub(super) last_answers: LastAnswers,
     pub(super) feeds: ChangeFeeds,
     pub(super) traffic: parking_lot::Mutex<TrafficTable>,
@@ -123,6 +125,7 @@ impl Api {
             reload,
             stop,
             answers: ResponseCache::default(),
+            turns: Turns::default(),
             last_answers: LastAnswers::default(),
             feeds: ChangeFeeds::default(),
             traffic: parking_lot::Mutex::default(),

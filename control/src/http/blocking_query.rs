@@ -8,6 +8,7 @@
 use std::fmt::Write as _;
 
 use bytes::Bytes;
+use callboard_proto::Index;
 use callboard_proto::api::query::ReadOptions;
 use http::StatusCode;
 use tokio::time::Instant;
@@ -21,30 +22,40 @@ use super::response_cache::{AnswerAge, SharedAnswer};
 use crate::cluster::View;
 
 /// Answers a query, after waiting for a change if it asks for one.
-pub(super) async fn read<Q: BlockingQuery>(
+pub(super) async fn read(
     call: &Call<'_>,
     options: &ReadOptions,
-    question: &Q,
+    question: &(dyn BlockingQuery + Sync),
 ) -> Result<Response, Failure> {
     if call.accept_changes
         && let Some(question) = question.for_stream()
     {
-        return change_stream::open(call, options, question).await;
+        return Box::pin(change_stream::open(call, options, question)).await;
     }
     let view = current(call, options, question).await?;
     answer(call, options, question, &view)
 }
 
 /// Returns the state that a query is answered from, after waiting for a change if it asks for one.
-pub(super) async fn current<Q: BlockingQuery>(
+pub(super) async fn current(
     call: &Call<'_>,
     options: &ReadOptions,
-    question: &Q,
+    question: &(dyn BlockingQuery + Sync),
+) -> Result<View, Failure> {
+    match options.index {
+        None => Ok(call.api.cluster.query_within(options.consistency, options.max_stale).await?),
+        // Boxed, so that a read that does not wait has a small state.
+        Some(seen) => Box::pin(after_index(call, options, question, seen)).await,
+    }
+}
+
+async fn after_index(
+    call: &Call<'_>,
+    options: &ReadOptions,
+    question: &(dyn BlockingQuery + Sync),
+    seen: Index,
 ) -> Result<View, Failure> {
     let api = call.api;
-    let Some(seen) = options.index else {
-        return Ok(api.cluster.query_within(options.consistency, options.max_stale).await?);
-    };
     let mut subscription = api.cluster.hub().subscribe(&question.wait_topics(&api.cluster.registry()));
     let mut view = api.cluster.query_within(options.consistency, options.max_stale).await?;
     // A caller without permission must not wait.
@@ -75,14 +86,18 @@ pub(super) async fn current<Q: BlockingQuery>(
         }
         question.permit(&call.access_in(&view.registry)?)?;
     }
-    Ok(view)
+    let View { registry, known_leader, last_contact } = view;
+    drop(registry);
+    api.turns.wait().await;
+    // The newest state, whose encoding other readers share.
+    Ok(View { registry: api.cluster.registry(), known_leader, last_contact })
 }
 
 /// Answers a query from a state.
-pub(super) fn answer<Q: BlockingQuery>(
+pub(super) fn answer(
     call: &Call<'_>,
     options: &ReadOptions,
-    question: &Q,
+    question: &(dyn BlockingQuery + Sync),
     view: &View,
 ) -> Result<Response, Failure> {
     let registry = &view.registry;

@@ -62,6 +62,14 @@ fn host(parts: &Parts) -> String {
     normalized(authority.as_ref().map_or(named.as_str(), Authority::host))
 }
 
+/// Whether a request is of the usual kind: for the loopback address, and without the headers of browsers.
+fn is_plain(Parts { uri, headers, .. }: &Parts) -> bool {
+    let port = headers.get(HOST).and_then(|host| host.as_bytes().strip_prefix(b"127.0.0.1:"));
+    uri.authority().is_none()
+        && port.is_some_and(|port| port.iter().all(u8::is_ascii_digit))
+        && !headers.keys().any(|name| *name == ORIGIN || *name == SITE)
+}
+
 /// Why a request without a token is refused; `None` if it is accepted. `shared` are the headers of every response: an
 /// origin that they admit is meant. With `tls`, the certificate already proves the name.
 pub(super) fn refusal(
@@ -70,6 +78,9 @@ pub(super) fn refusal(
     parts: &Parts,
     tls: bool,
 ) -> Option<String> {
+    if is_plain(parts) {
+        return None;
+    }
     let host = host(parts);
     if !tls && !host.is_empty() && !names.means_this_node(&host) {
         return Some(format!(

@@ -19,7 +19,7 @@ const TOKEN_WAIT_MAX: Duration = Duration::from_secs(1);
 pub(super) async fn catch_up(call: &Call<'_>, route: &str, writes: bool) -> Result<(), Failure> {
     let cluster = &call.api.cluster;
     if writes && REFERRING.iter().any(|beginning| route.starts_with(beginning)) {
-        cluster.query(Consistency::Leader).await?;
+        Box::pin(cluster.query(Consistency::Leader)).await?;
     } else if call.token.as_ref().is_some_and(|token| !call.api.acl.knows(&cluster.registry(), token)) {
         // Without an answer, the token stays unknown, and the handler refuses it.
         let learnt = async {
@@ -28,7 +28,7 @@ pub(super) async fn catch_up(call: &Call<'_>, route: &str, writes: bool) -> Resu
                 _ => drop(cluster.query(Consistency::Leader).await),
             }
         };
-        let _ = tokio::time::timeout(TOKEN_WAIT_MAX, learnt).await;
+        let _ = Box::pin(tokio::time::timeout(TOKEN_WAIT_MAX, learnt)).await;
     }
     Ok(())
 }

@@ -130,9 +130,10 @@ async fn answer(
                     None => answered_by(api, path, &method, &call.params),
                     Some(_) => AnsweredBy::ThisNode,
                 };
+                // Boxed, because the state of the largest branch is copied for every request.
                 let answer = match by {
-                    AnsweredBy::Leader => relay(&mut call, method, &target).await,
-                    AnsweredBy::Server => server_read::read(&call, &target).await,
+                    AnsweredBy::Leader => Box::pin(relay(&mut call, method, &target)).await,
+                    AnsweredBy::Server => Box::pin(server_read::read(&call, &target)).await,
                     AnsweredBy::ThisNode => match catch_up(&call, path, writes).await {
                         Ok(()) => (operation.run)(&mut call).await,
                         Err(failure) => Err(failure),

@@ -96,6 +96,11 @@ impl GzipCache {
         response
     }
 
+    /// Frees all bodies.
+    pub(super) fn clear(&self) {
+        *self.kept.lock() = CachedBodies::default();
+    }
+
     fn find(&self, body: &Bytes) -> Option<Bytes> {
         let kept = self.kept.lock();
         let same = |held: &Bytes| held.as_ptr() == body.as_ptr() && held.len() == body.len();

@@ -31,8 +31,8 @@ pub(super) struct HeaderTimer<S> {
     stream: S,
     requests: Requests,
     limit: Duration,
-    /// The end of the time for the headers that have begun, and the count at that moment.
-    running: Option<(u32, Pin<Box<Sleep>>)>,
+    /// The count when headers began, and the end of their time once they had to be waited for.
+    running: Option<(u32, Option<Pin<Box<Sleep>>>)>,
 }
 
 impl<S> HeaderTimer<S> {
@@ -54,11 +54,12 @@ impl<S: AsyncRead + Unpin> AsyncRead for HeaderTimer<S> {
         this.running = this.running.take().filter(|(begun, _)| *begun == count);
         if read.is_pending() {
             let Some((_, over)) = &mut this.running else { return Poll::Pending };
+            let over = over.get_or_insert_with(|| Box::pin(tokio::time::sleep(this.limit)));
             return over.as_mut().poll(context).map(|()| Err(io::ErrorKind::TimedOut.into()));
         }
         let is_answering = count % 2 == 1;
         if !is_answering && buffer.filled().len() > filled && this.running.is_none() {
-            this.running = Some((count, Box::pin(tokio::time::sleep(this.limit))));
+            this.running = Some((count, None));
         }
         read
     }

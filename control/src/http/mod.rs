@@ -38,6 +38,7 @@ mod serve;
 mod server_read;
 mod tenancy;
 mod timestamp;
+mod turns;
 
 pub use api::{Api, Parts, Reload};
 pub use browser_guard::HostNames;

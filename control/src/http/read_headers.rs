@@ -17,15 +17,19 @@ const LAST_CONTACT: HeaderName = HeaderName::from_static(meta::LAST_CONTACT);
 const CONSISTENCY: HeaderName = HeaderName::from_static(meta::EFFECTIVE_CONSISTENCY);
 const BACKEND: HeaderName = HeaderName::from_static(meta::QUERY_BACKEND);
 const CACHE: HeaderName = HeaderName::from_static(meta::CACHE);
+const ZERO: HeaderValue = HeaderValue::from_static("0");
+const TRUE: HeaderValue = HeaderValue::from_static("true");
+const FALSE: HeaderValue = HeaderValue::from_static("false");
 
 /// Sets the headers that describe the answer.
 pub(super) fn stamp(response: &mut Response, index: Index, view: &View, options: &ReadOptions) {
     let headers = response.headers_mut();
     headers.insert(INDEX, HeaderValue::from(index.on_wire().0));
-    headers.insert(KNOWN_LEADER, HeaderValue::from_static(if view.known_leader { "true" } else { "false" }));
-    headers.insert(LAST_CONTACT, HeaderValue::from(view.last_contact.as_millis() as u64));
+    headers.insert(KNOWN_LEADER, if view.known_leader { TRUE } else { FALSE });
+    let last_contact = view.last_contact.as_millis() as u64;
+    headers.insert(LAST_CONTACT, if last_contact == 0 { ZERO } else { HeaderValue::from(last_contact) });
     headers.insert(CONSISTENCY, HeaderValue::from_static(options.consistency.as_str()));
-    headers.insert(BACKEND, HeaderValue::from_static("blocking-query"));
+    headers.insert(BACKEND, const { HeaderValue::from_static("blocking-query") });
 }
 
 /// Sets the cache headers: a miss for the first read with a query, then hits. Every read is answered from the present
@@ -37,7 +41,7 @@ pub(super) fn stamp_cache(response: &mut Response, call: &Call<'_>) {
     let token = call.token.as_ref().map(Secret::hash);
     if call.api.answers.was_asked(&(call.route, call.rest, params, token)) {
         headers.insert(CACHE, HeaderValue::from_static("HIT"));
-        headers.insert(AGE, HeaderValue::from_static("0"));
+        headers.insert(AGE, ZERO);
     } else {
         headers.insert(CACHE, HeaderValue::from_static("MISS"));
     }

@@ -215,7 +215,7 @@ pub(super) fn redirect(location: &str) -> Response {
 /// Adds the headers of every response below `/v1/`.
 pub(super) fn with_common_headers(mut response: Response, fallback: Fallback) -> Response {
     let headers = response.headers_mut();
-    headers.insert(VARY, HeaderValue::from_static("Accept-Encoding"));
+    headers.insert(VARY, const { HeaderValue::from_static("Accept-Encoding") });
     headers.insert(POLICY, HeaderValue::from_static(fallback.as_str()));
     response
 }

@@ -66,6 +66,11 @@ impl ResponseCache {
         !asked.insert(self.hasher.hash_one(question))
     }
 
+    /// Frees all answers.
+    pub(super) fn clear(&self) {
+        self.shards.iter().for_each(|shard| *shard.lock() = Shard::default());
+    }
+
     /// The answer to a query at an age; encodes it if it is not in the cache.
     pub(super) fn get(&self, question: &str, age: AnswerAge, encode: impl FnOnce() -> SharedAnswer) -> SharedAnswer {
         let shard = &self.shards[self.hasher.hash_one(question) as usize % SHARDS];

@@ -41,6 +41,8 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(15);
 const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
 /// How long open requests may take when the node stops.
 const DRAIN_MAX: Duration = Duration::from_secs(5);
+/// How long encoded answers are kept.
+const CACHE_LIFE: Duration = Duration::from_secs(60);
 /// The first bytes of an HTTP/2 connection; no HTTP/1 method begins with them.
 const PREFACE_START: &[u8; 4] = b"PRI ";
 /// The pause before a connection with fewer bytes is checked again.
@@ -116,12 +118,24 @@ pub async fn serve(api: Arc<Api>, listeners: Vec<HttpListener>, stop: Cancellati
     let clients = ClientConnections::default();
     let connections = TaskTracker::new();
     let loops = listeners.iter().map(|listener| accept(&api, listener, &clients, &connections, &stop));
-    futures_util::future::join_all(loops).await;
+    tokio::select! {
+        _ = futures_util::future::join_all(loops) => {}
+        () = clear_caches(&api) => {}
+    }
     // Accept no new connections while open ones finish.
     drop(listeners);
     connections.close();
     if tokio::time::timeout(DRAIN_MAX, connections.wait()).await.is_err() {
         warn!(left = connections.len(), "stopped before all open requests were answered");
+    }
+}
+
+/// Frees the answers of readers that are gone. The others pay one more encoding.
+async fn clear_caches(api: &Api) {
+    loop {
+        tokio::time::sleep(CACHE_LIFE).await;
+        api.answers.clear();
+        api.zipped.clear();
     }
 }
 
@@ -147,17 +161,19 @@ async fn accept(
             }
         };
         let most = api.limits.load().connections_per_client;
+        // Each poll of a token takes its lock, so connections do not share one.
+        let stop = stop.child_token();
         match (clients.enter(peer, most), arrived) {
             (Some(place), Accepted::Tcp(stream)) => {
-                connections.spawn(over_tcp(api.clone(), stream, place, stop.clone()));
+                connections.spawn(over_tcp(api.clone(), stream, place, stop));
             }
             (Some(place), Accepted::Tls(stream, acceptor)) => {
-                connections.spawn(over_tls(api.clone(), acceptor, stream, place, stop.clone()));
+                connections.spawn(over_tls(api.clone(), acceptor, stream, place, stop));
             }
             // A client that expects TLS could not read a plain text response.
             (None, Accepted::Tls(..)) => {}
             (Some(place), Accepted::Unix(stream)) => {
-                connections.spawn(over_unix(api.clone(), stream, place, stop.clone()));
+                connections.spawn(over_unix(api.clone(), stream, place, stop));
             }
             (None, Accepted::Tcp(stream)) => {
                 connections.spawn(refuse(stream, most));

@@ -14,6 +14,7 @@ use callboard_proto::api::query::{Consistency, ReadOptions};
 use http::HeaderValue;
 use http::header::CONTENT_TYPE;
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
 pub(super) use self::feed::ChangeFeeds;
 use self::feed::{Feed, Position};
@@ -65,6 +66,7 @@ pub(super) async fn open(call: &Call<'_>, options: &ReadOptions, question: Strea
         feed: None,
         sent: now,
         end: now + LIFE.mul_f64(1.0 + fastrand::f64() / 2.0),
+        stop: api.stop.child_token(),
         _waits: api.telemetry.waiter(),
         api,
     };
@@ -105,6 +107,8 @@ struct Lines {
     /// When the last line was sent.
     sent: Instant,
     end: Instant,
+    /// Not shared, because each wait takes its lock.
+    stop: CancellationToken,
     /// Counts the stream among the blocked reads.
     _waits: GaugeGuard,
 }
@@ -131,7 +135,7 @@ impl Lines {
                     let due = self.due()?;
                     return Some(if due.is_empty() { vec![self.idle_line().await?] } else { due });
                 }
-                () = self.api.stop.cancelled() => return None,
+                () = self.stop.cancelled() => return None,
             }
         }
     }
