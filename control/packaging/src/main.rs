@@ -119,15 +119,33 @@ fn print_path(path: &Path) {
 fn build(target: &str) -> Result<PathBuf> {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let mut command = Command::new(cargo);
-    command.args(["build", "--release", "--bins", "--package", "callboard-control", "--package", "callboard-sidecar"]);
+    command.args(["build", "--profile", "dist", "--bins"]);
+    command.args(["--package", "callboard-control", "--package", "callboard-sidecar"]);
     // With an explicit target, the flags do not apply to build scripts and procedural macros, which must be dynamic.
-    command.args(["--target", target]).env("RUSTFLAGS", "-C target-feature=+crt-static");
-    command.env("CARGO_PROFILE_RELEASE_DEBUG", "false").env("CARGO_PROFILE_RELEASE_STRIP", "symbols");
+    command.args(["--target", target]).env("RUSTFLAGS", flags(target));
+    command.env("CARGO_PROFILE_DIST_STRIP", "symbols");
     let status = command.status().context("starting cargo")?;
     ensure!(status.success(), "cargo build ended with {status}");
-    Ok(PathBuf::from(std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into()))
-        .join(target)
-        .join("release"))
+    Ok(PathBuf::from(std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into())).join(target).join("dist"))
+}
+
+fn flags(target: &str) -> String {
+    let mut flags = "-C target-feature=+crt-static".to_owned();
+    // Rust brings its own linker for this target, which can merge equal functions.
+    if target == "x86_64-unknown-linux-gnu" {
+        flags += " -C link-arg=-Wl,--icf=all";
+        // With an older C library, such a program would crash at its start.
+        if glibc_minor().is_some_and(|minor| minor >= 36) {
+            flags += ",-z,pack-relative-relocs";
+        }
+    }
+    flags
+}
+
+/// The number after "2." in the version of the GNU C library on this machine.
+fn glibc_minor() -> Option<u32> {
+    let output = Command::new("getconf").arg("GNU_LIBC_VERSION").output().ok()?;
+    String::from_utf8(output.stdout).ok()?.trim().strip_prefix("glibc 2.")?.parse().ok()
 }
 
 impl Package {
