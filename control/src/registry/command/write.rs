@@ -64,6 +64,7 @@ pub enum Command {
         /// The key.
         key: Text,
         /// The value.
+        #[serde(with = "super::value_bytes")]
         value: Arc<[u8]>,
         /// The flags.
         flags: u64,
