@@ -69,6 +69,8 @@ fn sessions_and_heartbeats_work_on_every_node(one: &Member, other: &Member) {
 
 fn graceful_leave(mut leaver: Member, others: &[&Member]) {
     leaver.put("/v1/agent/leave", b"");
+    let knows = |other: &&Member| other.members().contains(&(leaver.name.clone(), 3));
+    assert!(others.iter().any(knows), "the response comes after the leave");
     let ended = leaver.process.wait(Duration::from_secs(5));
     assert!(ended.success(), "{ended:?}\n{}", leaver.process.stderr());
     for other in others {

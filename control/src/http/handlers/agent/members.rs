@@ -33,7 +33,7 @@ pub(crate) const ROUTES: &[Route] = &[
     },
     Route {
         path: "/v1/agent/leave",
-        operations: &[put("Leave the cluster and stop this node", |call| ready(leave(call)))
+        operations: &[put("Leave the cluster and stop this node", |call| Box::pin(leave(call)))
             .accepts(Body::Empty)
             .returns(Body::Empty)],
     },
@@ -149,9 +149,11 @@ async fn join(call: &Call<'_>) -> Result<Response, Failure> {
     Ok(reply::empty())
 }
 
-fn leave(call: &Call<'_>) -> Result<Response, Failure> {
+/// Responds when the other members know, as Consul does.
+async fn leave(call: &Call<'_>) -> Result<Response, Failure> {
     call.permit(Resource::Agent, call.api.identity.node_name.as_str(), Level::Write)?;
     call.api.leave.cancel();
+    call.api.stop.cancelled().await;
     Ok(reply::empty())
 }
 
