@@ -44,9 +44,12 @@ pub(crate) fn http_limits(config: &Config) -> HttpLimits {
 /// How metrics are named.
 pub(crate) fn naming(config: &Config) -> Naming {
     let telemetry = &config.telemetry;
+    // Consul has the name of the host, and 0.3.0 had that of the node.
+    let mut hosts = telemetry.host_name.iter().cloned().chain([config.node_name.to_string()]).collect::<Vec<_>>();
+    hosts.dedup();
     Naming {
         prefix: telemetry.prefix.clone(),
-        host: (!telemetry.disable_hostname).then(|| config.node_name.to_string()),
+        hosts: if telemetry.disable_hostname { Vec::new() } else { hosts },
         prometheus: !telemetry.prometheus_retention.is_zero(),
     }
 }

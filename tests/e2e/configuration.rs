@@ -171,6 +171,9 @@ fn the_agent_reports_version_metrics_and_configuration() {
         found.map(|gauge| gauge["Value"].as_f64())
     };
     assert_eq!(gauge("consul.n1.state.nodes"), Some(Some(1.0)), "{metrics}");
+    let host = node.http.get("/v1/agent/host").ok().json();
+    let with_host = format!("consul.{}.state.nodes", host["Host"]["hostname"].as_str().unwrap());
+    assert_eq!(gauge(&with_host), Some(Some(1.0)), "{metrics}");
     let text = node.http.get("/v1/agent/metrics?format=prometheus").ok().text();
     assert!(text.lines().any(|line| line == "consul_state_nodes 1"), "{text}");
     let own = node.http.get("/v1/agent/self").ok().json();

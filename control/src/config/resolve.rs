@@ -50,7 +50,9 @@ pub(super) fn gather(flags: &AgentFlags, environment: &Environment) -> Result<So
 /// Validates the merged settings and applies defaults.
 pub(super) fn resolve(flags: &AgentFlags, sources: Sources, host: &Host) -> Result<Config, ConfigError> {
     let dev = flags.is_dev();
-    let Settled { mut file, unneeded, definitions, mut warnings } = sources.finish()?;
+    let Settled { mut file, mut unneeded, definitions, mut warnings } = sources.finish()?;
+    // Unlike other ignored keys, this one leaves work undone.
+    warnings.extend(unneeded.remove("watches").map(|reason| format!("watches: {reason}")));
     warnings.extend(without_cloud_join(&mut file)?);
     warnings.extend(TlsSettings::without_certificate(&mut file));
     let connect = ConnectSettings::resolve(&file)?;
@@ -141,7 +143,7 @@ pub(super) fn resolve(flags: &AgentFlags, sources: Sources, host: &Host) -> Resu
         console: file.ui_config.enabled.or(file.ui).unwrap_or(true),
         auto_reload: file.auto_reload_config.unwrap_or(false),
         acl: file.acl.resolve()?,
-        telemetry: TelemetrySettings::resolve(file.telemetry),
+        telemetry: TelemetrySettings::resolve(file.telemetry, host.name.clone()),
         config_entries: entries(&file.config_entries.bootstrap)?,
         dns: file.dns_config,
         notes,

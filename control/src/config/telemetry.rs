@@ -11,7 +11,9 @@ use super::sections::TelemetryKeys;
 pub struct TelemetrySettings {
     /// `?format=prometheus` is answered if this is greater than zero, as it is by default.
     pub prometheus_retention: Duration,
-    /// Whether gauge names leave out the node name.
+    /// The name of the host, which the names of gauges contain.
+    pub host_name: Option<String>,
+    /// Whether they leave it out.
     pub disable_hostname: bool,
     /// The prefix of all names.
     pub prefix: String,
@@ -26,10 +28,11 @@ pub struct TelemetrySettings {
 const RETENTION_DEFAULT: Duration = Duration::from_secs(60);
 
 impl TelemetrySettings {
-    pub(super) fn resolve(keys: TelemetryKeys) -> TelemetrySettings {
+    pub(super) fn resolve(keys: TelemetryKeys, host_name: Option<String>) -> TelemetrySettings {
         let given = |address: Option<String>| address.filter(|address| !address.is_empty());
         TelemetrySettings {
             prometheus_retention: keys.prometheus_retention_time.map_or(RETENTION_DEFAULT, GoDuration::to_std),
+            host_name,
             disable_hostname: keys.disable_hostname.unwrap_or(false),
             prefix: keys.metrics_prefix.unwrap_or_else(|| "consul".to_owned()),
             statsd: given(keys.statsd_address),

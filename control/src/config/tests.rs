@@ -323,6 +323,12 @@ fn test_servers_of_go_programs_start() {
 }
 
 #[test]
+fn watches_that_do_not_run_are_a_warning() {
+    let config = settle(&dev(), &[r#"{"watches": [{"type": "nodes", "args": ["true"]}]}"#]).unwrap();
+    assert_eq!(config.warnings, ["watches: the agent runs no watch handlers; use the command `callboard watch`"]);
+}
+
+#[test]
 fn cloud_join_is_passed_over_while_another_address_is_left() {
     let cloud = "provider=azure tenant_id=t secret_access_key=curtain";
     let config = settle(&dev(), &[&format!("retry_join = [\"{cloud}\", \"10.0.0.1\"]")]).unwrap();

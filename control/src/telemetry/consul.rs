@@ -140,8 +140,9 @@ impl Telemetry {
     pub fn consul(&self, cluster: &Cluster, now: SystemTime) -> Value {
         let naming = &self.naming;
         let gauges = self.gauges(cluster).into_iter();
+        let gauges = gauges.flat_map(|(name, value)| naming.gauge(name).into_iter().map(move |name| (name, value)));
         let gauges: Vec<Value> =
-            gauges.map(|(name, value)| json!({"Name": naming.gauge(name), "Value": value, "Labels": {}})).collect();
+            gauges.map(|(name, value)| json!({"Name": name, "Value": value, "Labels": {}})).collect();
         let (samples, counters) = self.series(cluster);
         let shown = |series: &[Series]| series.iter().map(|series| series.json(naming)).collect::<Vec<_>>();
         json!({

@@ -5,24 +5,24 @@
 pub struct Naming {
     /// The prefix of every name.
     pub prefix: String,
-    /// The node's name, which is part of a gauge's name; `None` leaves it out.
-    pub host: Option<String>,
+    /// A gauge has one name with each of these; without any, its name is like others.
+    pub hosts: Vec<String>,
     /// Whether Consul's Prometheus text is enabled.
     pub prometheus: bool,
 }
 
 impl Default for Naming {
     fn default() -> Naming {
-        Naming { prefix: "consul".to_owned(), host: None, prometheus: true }
+        Naming { prefix: "consul".to_owned(), hosts: Vec::new(), prometheus: true }
     }
 }
 
 impl Naming {
-    /// The full name of a gauge.
-    pub(super) fn gauge(&self, name: &str) -> String {
-        match &self.host {
-            Some(host) => format!("{}.{host}.{name}", self.prefix),
-            None => self.other(name),
+    /// The full names of a gauge.
+    pub(super) fn gauge(&self, name: &str) -> Vec<String> {
+        match &self.hosts[..] {
+            [] => vec![self.other(name)],
+            hosts => hosts.iter().map(|host| format!("{}.{host}.{name}", self.prefix)).collect(),
         }
     }
 

@@ -40,10 +40,11 @@ impl Telemetry {
         let naming = &self.naming;
         let gauge = |name| match dialect {
             Dialect::Plain => naming.gauge(name),
-            Dialect::Tagged(_) => naming.other(name),
+            Dialect::Tagged(_) => vec![naming.other(name)],
         };
         let gauges = self.gauges(cluster).into_iter();
-        let mut lines: Vec<String> = gauges.map(|(name, value)| dialect.line(gauge(name), None, value, "g")).collect();
+        let gauges = gauges.flat_map(|(name, value)| gauge(name).into_iter().map(move |name| (name, value)));
+        let mut lines: Vec<String> = gauges.map(|(name, value)| dialect.line(name, None, value, "g")).collect();
         let (samples, counters) = self.series(cluster);
         for series in counters.iter().filter(|series| series.reading.last.count > 0) {
             lines.push(dialect.line(naming.other(series.name), None, series.reading.last.count, "c"));
