@@ -12,7 +12,7 @@ fn simulate(arguments: &[&str]) -> String {
 
 #[test]
 fn the_first_seeds_have_no_finding() {
-    print!("figure: {}", simulate(&["--seeds", "40"]));
+    print!("figure: {}", simulate(&["--seeds", "200"]));
 }
 
 #[test]
