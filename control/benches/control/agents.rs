@@ -97,7 +97,8 @@ pub(crate) async fn measure(table: &mut Table) -> Result<()> {
     for server in &servers {
         until("a leader", server.http, "/v1/status/leader", |leader| leader.len() > 2).await?;
     }
-    let leader = async {
+    // The start of all agents at once can cause an election.
+    let leader = async || {
         for server in &servers {
             let mut connection = Connection::open(server.http).await?;
             if String::from_utf8_lossy(connection.get("/v1/agent/self").await?.body).contains(r#""leader":"true""#) {
@@ -105,9 +106,8 @@ pub(crate) async fn measure(table: &mut Table) -> Result<()> {
             }
         }
         bail!("no server leads")
-    }
-    .await?;
-    let alone = load(leader).await?;
+    };
+    let alone = load(leader().await?).await?;
     let mut agents = Vec::new();
     for agent in 0..AGENTS {
         agents.push(start(&dir, &format!("agent-{agent}"), &["-serf-lan-port", "0", "-retry-join", &join])?);
@@ -124,7 +124,7 @@ pub(crate) async fn measure(table: &mut Table) -> Result<()> {
     until("all services", servers[0].http, "/v1/catalog/service/service-4", |rows| rows.contains(&last)).await?;
     // The coordinates of the new members settle in the first minutes; the start-up work ends sooner.
     tokio::time::sleep(IDLE).await;
-    let together = load(leader).await?;
+    let together = load(leader().await?).await?;
     table.add(
         format!("leader, {AGENTS} idle agents: processor time more"),
         "%",
