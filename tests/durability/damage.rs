@@ -100,7 +100,8 @@ fn a_single_server_refuses_a_damaged_log_until_it_is_truncated() {
     let dir = tempfile::tempdir().expect("creating a temporary folder succeeds");
     let (mut server, folder) = (bootstrapped("s", dir.path()), dir.path().join("s"));
     let truncate = || {
-        let mut process = Process::start(Command::new(binaries::control()).args(["data-dir", "truncate"]).arg(&folder));
+        let mut process =
+            Process::start(Command::new(binaries::control()).args(["data-dir", "truncate", "-yes"]).arg(&folder));
         process.wait(LONG).success()
     };
     server.put("/v1/kv/before", b"intact");

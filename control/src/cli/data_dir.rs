@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use callboard_consensus::offline;
 use clap::{Args, Subcommand};
 
+use super::confirm::Consent;
 use super::error::{CommandResult, Failure, Kind};
 use super::output::print_line;
 
@@ -21,7 +22,12 @@ enum DataDirCommand {
     /// Convert the log so that Callboard 0.3.0 can read it
     Downgrade(Folder),
     /// Discard a damaged log from the damage on; a single server loses those writes
-    Truncate(Folder),
+    Truncate {
+        #[command(flatten)]
+        folder: Folder,
+        #[command(flatten)]
+        consent: Consent,
+    },
 }
 
 #[derive(Debug, Args)]
@@ -31,18 +37,21 @@ struct Folder {
 }
 
 pub(super) fn run(arguments: &DataDir) -> CommandResult {
-    let (DataDirCommand::Downgrade(Folder { folder }) | DataDirCommand::Truncate(Folder { folder })) =
+    let (DataDirCommand::Downgrade(Folder { folder }) | DataDirCommand::Truncate { folder: Folder { folder }, .. }) =
         &arguments.command;
     check_owner(folder)?;
-    let result = match arguments.command {
+    let result = match &arguments.command {
         DataDirCommand::Downgrade(_) => offline::downgrade(folder).map(|changed| match changed {
             true => "Converted the log for Callboard 0.3.0",
             false => "Nothing to convert: Callboard 0.3.0 can use this folder",
         }),
-        DataDirCommand::Truncate(_) => offline::truncate(folder).map(|changed| match changed {
-            true => "Removed the damaged part of the log",
-            false => "Found no damage in the log",
-        }),
+        DataDirCommand::Truncate { consent, .. } => {
+            consent.require(&format!("Discard the log in {} from its first damage on?", folder.display()))?;
+            offline::truncate(folder).map(|changed| match changed {
+                true => "Removed the damaged part of the log",
+                false => "Found no damage in the log",
+            })
+        }
     };
     print_line(result.map_err(|error| Failure::caused_by(Kind::Failed, "Error changing the data folder", &error))?)?;
     Ok(0)
