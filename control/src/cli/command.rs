@@ -8,7 +8,7 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use clap::error::ErrorKind;
-use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
+use clap::{Args as _, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
 use super::error::{CommandResult, ExitCodes, Failure, Kind};
 use super::help::{man, with_examples};
@@ -143,6 +143,15 @@ pub(super) fn definition() -> clap::Command {
     completed("", Cli::command())
 }
 
+/// As much of the command line as a first word needs. The allocator would keep the 2 MB of all commands while a node runs.
+fn definition_for(word: Option<&OsString>) -> clap::Command {
+    if word.is_none_or(|word| word != "agent") {
+        return definition();
+    }
+    let agent = AgentFlags::augment_args(clap::Command::new("agent")).about("Run a control node");
+    clap::Command::new("callboard").args_override_self(true).subcommand(with_examples("agent", agent))
+}
+
 fn is_command(word: &OsStr) -> bool {
     word.to_str().is_some_and(|word| Cli::command().find_subcommand(word).is_some())
 }
@@ -152,7 +161,7 @@ fn is_command(word: &OsStr) -> bool {
 pub fn run(arguments: impl Iterator<Item = OsString>) -> ExitCode {
     let (exit_codes, arguments) = called(arguments.collect());
     let names_command = || arguments.get(1).is_some_and(|word| is_command(word));
-    let matches = definition().try_get_matches_from(&arguments);
+    let matches = definition_for(arguments.get(1)).try_get_matches_from(&arguments);
     let (cli, matches) = match matches.and_then(|matches| Ok((Cli::from_arg_matches(&matches)?, matches))) {
         Ok(parsed) => parsed,
         Err(error) => {
@@ -263,7 +272,7 @@ fn called(mut arguments: Vec<OsString>) -> (ExitCodes, Vec<OsString>) {
     if arguments.first().is_some_and(|word| word == "-v" || word == "-version" || word == "--version") {
         arguments[0] = "version".into();
     }
-    let mut command = definition();
+    let mut command = definition_for(arguments.first());
     command.build();
     let mut written = vec![program];
     written.extend(go_flags::rewrite(&command, arguments));
@@ -282,6 +291,17 @@ mod tests {
     #[test]
     fn the_command_line_definition_is_valid() {
         definition().debug_assert();
+    }
+
+    #[test]
+    fn the_agent_alone_is_defined_as_among_all_commands() {
+        for line in ["callboard agent --help", "callboard agent --nod a", "callboard agent --node a --node b"] {
+            let [alone, among_all] = [definition_for(Some(&"agent".into())), definition()].map(|command| {
+                let matches = command.try_get_matches_from(line.split(' ')).map_err(|error| error.to_string());
+                matches.map(|matches| format!("{:?}", Cli::from_arg_matches(&matches).unwrap()))
+            });
+            assert_eq!(alone, among_all, "{line}");
+        }
     }
 
     #[test]
