@@ -27,9 +27,8 @@ fn every_metric_is_documented() {
     let of_kind = |kind: &str| consul[kind].as_array().expect("a list").clone();
     let name = |metric: &serde_json::Value| metric["Name"].as_str().expect("a name").to_owned();
     let gauges = of_kind("Gauges").iter().map(name).collect::<Vec<_>>();
-    // The second part of a gauge's name is the host, which may contain dots itself.
-    let common = gauges.iter().find_map(|name| name.strip_suffix("raft.term")).expect("the term is a gauge").to_owned();
-    let gauges = gauges.into_iter().map(|name| name.replacen(&common, "consul.", 1));
+    // Each gauge has one name with the host and one with the node.
+    let gauges = gauges.iter().filter_map(|name| Some(format!("consul.{}", name.strip_prefix("consul.n1.")?)));
     let others = ["Counters", "Samples"].into_iter().flat_map(of_kind).map(|metric| name(&metric));
     let found: BTreeSet<String> = own.chain(gauges).chain(others).collect();
     assert_eq!(found, listed);
