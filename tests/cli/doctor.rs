@@ -218,7 +218,7 @@ fn each_fault_of_connection_tls_and_token_is_found_with_its_remedy() {
         ("-token unknown".to_owned(), "is not accepted", "expired"),
         (String::new(), "no token is set", "CONSUL_HTTP_TOKEN"),
         (format!("-token {weak}"), "operator:read", "add the permission"),
-        (format!("-token {short}"), "expires in 4 minutes", "log in again"),
+        (format!("-token {short}"), "(set by -token) expires in ", "log in again"),
         (format!("-token {MANAGEMENT}"), "answers consul.service.consul with: ", "set-agent-token default"),
     ];
     for (flags, text, remedy) in faults {
