@@ -49,6 +49,15 @@ await drive(async (page) => {
     globalThis.slowest = 16;
     const note = ({ duration }) => (globalThis.slowest = Math.max(globalThis.slowest, duration));
     new PerformanceObserver((list) => list.getEntries().forEach(note)).observe({ type: "event", durationThreshold: 16 });
+    // The list follows the field by one frame.
+    const frame = () => new Promise((done) => requestAnimationFrame(() => setTimeout(done)));
+    globalThis.lists = [];
+    document.addEventListener("keydown", ({ timeStamp }) => (globalThis.pressed = timeStamp));
+    document.addEventListener("input", async () => {
+      const begun = globalThis.pressed;
+      await frame().then(frame);
+      globalThis.lists.push(performance.now() - begun);
+    });
   });
   await page.keyboard.press("/");
   const tools = await page.context().newCDPSession(page);
@@ -70,6 +79,8 @@ await drive(async (page) => {
   const rate = stop();
   console.log(`# 5,000 instances, ${rate.toFixed(1)} changes a second, ${seconds} s`);
   figure(`slowest of ${keys} keys`, await page.evaluate(() => globalThis.slowest), 100, "ms");
+  const lists = (await page.evaluate(() => globalThis.lists)).map(Math.round).sort((a, b) => a - b);
+  console.log(`# from a key to the filtered list: median ${lists[lists.length >> 1]} ms, slowest ${lists.at(-1)} ms`);
   figure(`growth of memory from ${before.toFixed(1)} to ${after.toFixed(1)} MB`, (after / before - 1) * 100, 20, "%");
   assert.ok(rate > 49, "the cluster took the changes");
 });

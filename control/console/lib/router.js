@@ -2,7 +2,7 @@
 // The view is a function of the URL: `/ui/DATACENTER/PATH?STATE`. Paths are those of Consul's console.
 
 import { self } from "./live.js";
-import { signal, useCallback } from "./ui.js";
+import { computed, signal, useCallback } from "./ui.js";
 
 /** The path of the console, ends in a slash. */
 const ROOT = new URL("../../../", import.meta.url).pathname;
@@ -21,6 +21,9 @@ const ROOT = new URL("../../../", import.meta.url).pathname;
 
 /** @type {import("@preact/signals").Signal<Place>} */
 export const place = signal(read());
+/** Parts of the place, for components that need not render again at each key that is typed into a filter. */
+export const currentPath = computed(() => place.value.path);
+export const currentDatacenter = computed(() => place.value.datacenter);
 
 /** Names may contain what a path cannot: a slash, a dot alone, control characters, nothing at all. */
 const UNSAFE = /%(?=[0-9A-F]{2})|\/|[\x00-\x1f\x7f-\x9f]/g;
@@ -67,7 +70,7 @@ function read() {
  */
 export function link(parts, ...values) {
   const path = parts.map((part, at) => (at === 0 ? part : segment(values[at - 1]) + part)).join("");
-  return ROOT + segment(self.value.datacenter || place.value.datacenter) + "/" + path;
+  return ROOT + segment(self.value.datacenter || currentDatacenter.value) + "/" + path;
 }
 
 /**

@@ -4,7 +4,7 @@
 import { Refused } from "../lib/api.js";
 import { time } from "../lib/format.js";
 import { go, useQuery } from "../lib/router.js";
-import { html } from "../lib/ui.js";
+import { html, useEffect, useState } from "../lib/ui.js";
 import { Icon } from "./icon.js";
 
 /**
@@ -131,14 +131,23 @@ export function Code({ text, label }) {
  * @param {{ value: string, change: (value: string) => void, hint: string, label: string }} props
  */
 export function Filter({ value, change, hint, label }) {
+  // The field shows a key first. The list follows in the next frame.
+  const [typed, setTyped] = useState(/** @type {string | null} */ (null));
+  const apply = () => {
+    if (typed === null) return;
+    change(typed);
+    setTyped((now) => (now === typed ? null : now));
+  };
+  useEffect(apply, [typed]);
   return html`<label class="filter">
     <${Icon} name="search" /><span class="hidden">${label}</span>
     <input
       type="search"
       data-filter
       placeholder=${hint}
-      value=${value}
-      onInput=${(/** @type {{ currentTarget: HTMLInputElement }} */ { currentTarget }) => change(currentTarget.value)}
+      value=${typed ?? value}
+      onInput=${(/** @type {{ currentTarget: HTMLInputElement }} */ { currentTarget }) => setTyped(currentTarget.value)}
+      onBlur=${apply}
       onKeyDown=${(/** @type {KeyboardEvent & { currentTarget: HTMLInputElement }} */ event) => event.key === "Escape" && event.currentTarget.blur()}
       spellcheck=${false}
       autocomplete="off"

@@ -51,7 +51,7 @@ export function StatusCounts({ counts, of }) {
     ${shown.map((status) => {
       const number = counts[/** @type {Status} */ (status)] ?? 0;
       return html`<span key=${status} class="status ${status}" title="${count(number, of)} ${status}">
-        <${Icon} name=${status} />${number}<span class="hidden"> ${status}</span>
+        <${Icon} name=${status} />${number.toLocaleString("en")}<span class="hidden"> ${status}</span>
       </span>`;
     })}
   </span>`;

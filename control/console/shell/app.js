@@ -3,7 +3,7 @@
 
 import { connection, self } from "../lib/live.js";
 import { addShortcuts } from "../lib/keys.js";
-import { go, link, match, place } from "../lib/router.js";
+import { currentDatacenter, currentPath, go, link, match } from "../lib/router.js";
 import { html, useEffect, useErrorBoundary, useState } from "../lib/ui.js";
 import { Icon } from "../parts/icon.js";
 import { Notices } from "../parts/notice.js";
@@ -29,7 +29,7 @@ function find(path) {
 export function App() {
   const [menu, setMenu] = useState(false);
   const [dialog, setDialog] = useState(/** @type {"search" | "help" | null} */ (null));
-  const { path, datacenter } = place.value;
+  const [path, datacenter] = [currentPath.value, currentDatacenter.value];
   const found = find(path);
   const section = found && (found.route.section ?? found.route.path.split("/")[0]);
 
