@@ -1,7 +1,7 @@
 //! Files and folders with secrets: only their owner can read them.
 
 use std::fs::{self, File, Permissions};
-use std::io::{self, Write as _};
+use std::io::{self, Write};
 use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
 use std::path::Path;
 
@@ -38,11 +38,17 @@ pub(crate) fn create(path: &Path) -> io::Result<File> {
 
 /// Replaces a file as a whole. It is on disk when this returns.
 pub(crate) fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    replace_with(path, |to| to.write_all(bytes))
+}
+
+/// As [`replace`], with what a function writes.
+pub(crate) fn replace_with<T>(path: &Path, write: impl FnOnce(&mut dyn Write) -> io::Result<T>) -> io::Result<T> {
     let fresh = path.with_extension("new");
-    let mut file = create(&fresh)?;
-    file.write_all(bytes)?;
-    file.sync_all()?;
-    rename(&fresh, path)
+    let mut file = io::BufWriter::new(create(&fresh)?);
+    let written = write(&mut file)?;
+    file.into_inner()?.sync_all()?;
+    rename(&fresh, path)?;
+    Ok(written)
 }
 
 /// As [`replace`], on a thread of its own: a busy disk may take seconds.

@@ -143,7 +143,7 @@ pub(super) fn definition() -> clap::Command {
     completed("", Cli::command())
 }
 
-/// As much of the command line as a first word needs. The allocator would keep the 2 MB of all commands while a node runs.
+/// As much of the command line as a first word needs. The allocator would keep the memory of all commands while a node runs.
 fn definition_for(word: Option<&OsString>) -> clap::Command {
     if word.is_none_or(|word| word != "agent") {
         return definition();

@@ -42,7 +42,7 @@ const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
 /// How long open requests may take when the node stops.
 const DRAIN_MAX: Duration = Duration::from_secs(5);
 /// How long encoded answers are kept.
-const CACHE_LIFE: Duration = Duration::from_secs(60);
+const CACHE_LIFE: Duration = Duration::from_secs(10);
 /// The first bytes of an HTTP/2 connection; no HTTP/1 method begins with them.
 const PREFACE_START: &[u8; 4] = b"PRI ";
 /// The pause before a connection with fewer bytes is checked again.

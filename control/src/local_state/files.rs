@@ -50,16 +50,16 @@ impl Files {
         DirBuilder::new().recursive(true).mode(0o700).create(&folder)?;
         let path = folder.join(JOURNAL);
         convert_version_1(&folder)?;
-        let mut lines = fs::read(&path)?;
-        let mut contents = Contents::parse(&lines);
+        let lines = fs::read(&path)?;
+        let mut contents = Contents::read(&lines[..])?;
         let is_damaged = contents.damaged > 0;
-        if is_damaged {
+        let length = if is_damaged {
             set_aside(&path, &lines)?;
             remove(&folder, COMPLETE)?;
-            lines = contents.lines();
-            private_files::replace(&path, &lines)?;
-        }
-        let length = lines.iter().rposition(|byte| *byte == b'\n').map_or(0, |last| last + 1);
+            private_files::replace_with(&path, |to| contents.write(to))?
+        } else {
+            lines.iter().rposition(|byte| *byte == b'\n').map_or(0, |last| last as u64 + 1)
+        };
         let stopped = take_stopped(&folder);
         contents.entries.values_mut().for_each(|entry| entry.restart(stopped));
         let stored = Stored {
@@ -69,7 +69,7 @@ impl Files {
             entries: contents.entries,
             interrupted: contents.attempts,
         };
-        Ok((Files { folder, journal: Journal::open(path, length as u64)? }, stored))
+        Ok((Files { folder, journal: Journal::open(path, length)? }, stored))
     }
 
     /// Records that entries may be missing.
@@ -116,7 +116,7 @@ fn convert_version_1(folder: &Path) -> io::Result<()> {
             }
         }
         remove(folder, COMPLETE)?;
-        private_files::replace(&folder.join(JOURNAL), &contents.lines())?;
+        private_files::replace_with(&folder.join(JOURNAL), |to| contents.write(to))?;
         match is_complete {
             true => private_files::rename(&folder.join(COMPLETE_1), &folder.join(COMPLETE))?,
             false => remove(folder, COMPLETE_1)?,

@@ -1,7 +1,7 @@
 //! The journal of the local state: a file that records are appended to, by a thread that syncs once for all that wait.
 
-use std::fs::{self, File};
-use std::io;
+use std::fs::File;
+use std::io::{self, BufReader};
 use std::os::unix::fs::FileExt as _;
 use std::path::PathBuf;
 use std::sync::mpsc;
@@ -112,15 +112,14 @@ impl Writer {
         Ok(self.file.insert(file))
     }
 
+    /// Line by line: the allocator would keep the memory of a buffer for the whole file.
     fn compact(&mut self) -> io::Result<()> {
-        let contents = Contents::parse(&fs::read(&self.path)?);
+        let contents = Contents::read(BufReader::new(File::open(&self.path)?))?;
         if contents.damaged > 0 {
             return Err(io::Error::other("the journal is damaged; the next start repairs it"));
         }
-        let lines = contents.lines();
         self.file = None;
-        private_files::replace(&self.path, &lines)?;
-        self.length = lines.len() as u64;
+        self.length = private_files::replace_with(&self.path, |to| contents.write(to))?;
         Ok(())
     }
 }

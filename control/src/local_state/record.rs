@@ -4,6 +4,7 @@
 //! records that it touches and no others.
 
 use std::collections::BTreeMap;
+use std::io::{self, BufRead, Write};
 
 use serde::{Deserialize, Serialize};
 use twox_hash::XxHash3_64;
@@ -52,26 +53,33 @@ pub(super) struct Contents {
 
 impl Contents {
     /// Reads lines. An incomplete last one is unused space, or a write that was never acknowledged.
-    pub(super) fn parse(lines: &[u8]) -> Contents {
+    pub(super) fn read(mut lines: impl BufRead) -> io::Result<Contents> {
         let mut contents = Contents::default();
-        for line in lines.split_inclusive(|byte| *byte == b'\n').filter(|line| line.ends_with(b"\n")) {
-            match Record::parse(line) {
+        let mut line = Vec::new();
+        while lines.read_until(b'\n', &mut line)? > 0 && line.ends_with(b"\n") {
+            match Record::parse(&line) {
                 Some(Record::Entry(key, Some(entry))) => drop(contents.entries.insert(key, entry)),
                 Some(Record::Entry(key, None)) => drop(contents.entries.remove(&key)),
                 Some(Record::Begin(id, attempt)) => drop(contents.attempts.insert(id, attempt)),
                 Some(Record::End(id)) => drop(contents.attempts.remove(&id)),
                 None => contents.damaged += 1,
             }
+            line.clear();
         }
-        contents
+        Ok(contents)
     }
 
-    /// The fewest lines that lead here.
-    pub(super) fn lines(&self) -> Vec<u8> {
+    /// Writes the fewest lines that lead here, and returns their length.
+    pub(super) fn write(&self, to: &mut dyn Write) -> io::Result<u64> {
         let entries = self.entries.iter().map(|(key, entry)| Record::Entry(key.clone(), Some(entry.clone())));
         let attempts = self.attempts.iter().map(|(id, attempt)| Record::Begin(*id, attempt.clone()));
-        let mut lines = Vec::new();
-        entries.chain(attempts).for_each(|record| record.append_to(&mut lines));
-        lines
+        let (mut line, mut length) = (Vec::new(), 0);
+        for record in entries.chain(attempts) {
+            line.clear();
+            record.append_to(&mut line);
+            to.write_all(&line)?;
+            length += line.len() as u64;
+        }
+        Ok(length)
     }
 }

@@ -60,7 +60,7 @@ struct CheckpointV1 {
     sessions: Vec<Arc<SessionRow>>,
     config: Vec<(Text, Index, Index)>,
     config_changed: Vec<(EntryKind, Index)>,
-    slots: Vec<SlotRows>,
+    slots: Vec<Arc<SlotRows>>,
     queries: Vec<(QueryBody, Index, Index)>,
     queries_changed: Index,
     acl: AclRows,

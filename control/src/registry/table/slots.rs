@@ -24,7 +24,7 @@ type InstanceKey = (NodeName, InstanceId);
 #[derive(Debug, Clone, Default)]
 pub(in super::super) struct SlotTable {
     services: OrdMap<ServiceName, Arc<Slots>>,
-    /// The services without instances, as rows, which need a tenth of the memory.
+    /// The services without instances, as rows, which need less memory than the maps.
     gone: OrdMap<ServiceName, Arc<SlotRows>>,
     /// The same, the oldest first.
     gone_order: OrdSet<(Option<Index>, ServiceName)>,
@@ -45,9 +45,9 @@ pub(in super::super) struct Slots {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(in super::super) struct SlotRows {
     service: ServiceName,
-    held: Vec<(InstanceKey, u32)>,
+    held: Box<[(InstanceKey, u32)]>,
     /// In the order of removal.
-    kept: Vec<(InstanceKey, u32)>,
+    kept: Box<[(InstanceKey, u32)]>,
     /// The index at which its last instance was removed, if none is left.
     gone: Option<Index>,
 }
@@ -72,16 +72,16 @@ impl SlotTable {
         }
         let rows = SlotRows { gone: Some(at), ..slots.rows(service) };
         self.services.remove(service);
-        self.remember(rows);
+        self.remember(Arc::new(rows));
         while self.gone.len() > GONE_MAX {
             let Some((_, service)) = self.gone_order.remove_min() else { break };
             self.gone.remove(&service);
         }
     }
 
-    fn remember(&mut self, rows: SlotRows) {
+    fn remember(&mut self, rows: Arc<SlotRows>) {
         self.gone_order.insert((rows.gone, rows.service.clone()));
-        self.gone.insert(rows.service.clone(), Arc::new(rows));
+        self.gone.insert(rows.service.clone(), rows);
     }
 
     /// The number of used slots.
@@ -94,21 +94,21 @@ impl SlotTable {
     }
 
     /// The rows of all services, by name.
-    pub(in super::super) fn rows(&self) -> Vec<SlotRows> {
-        let live = self.services.iter().map(|(service, slots)| slots.rows(service));
-        let mut rows: Vec<SlotRows> = live.chain(self.gone.values().map(|rows| (**rows).clone())).collect();
+    pub(in super::super) fn rows(&self) -> Vec<Arc<SlotRows>> {
+        let live = self.services.iter().map(|(service, slots)| Arc::new(slots.rows(service)));
+        let mut rows: Vec<_> = live.chain(self.gone.values().cloned()).collect();
         rows.sort_unstable_by(|one, other| one.service.cmp(&other.service));
         rows
     }
 
     /// Builds the table from [`Self::rows`].
-    pub(in super::super) fn from_rows(rows: Vec<SlotRows>) -> Result<SlotTable, String> {
+    pub(in super::super) fn from_rows(rows: Vec<Arc<SlotRows>>) -> Result<SlotTable, String> {
         let mut table = SlotTable::default();
         for row in rows {
             let slots = Slots::from_rows(&row)?;
             match row.gone {
                 Some(_) => table.remember(row),
-                None => drop(table.services.insert(row.service, Arc::new(slots))),
+                None => drop(table.services.insert(row.service.clone(), Arc::new(slots))),
             }
         }
         Ok(table)
