@@ -173,6 +173,16 @@ impl Server {
     /// # Errors
     /// As [`Server::run`]. Settings that cannot be applied are logged, and the earlier ones stay.
     pub async fn run_with(self, lifecycle: Lifecycle) -> Result<(), Error> {
+        self.serve_boxed(lifecycle).await
+    }
+
+    /// An `async fn` is compiled in the crate that polls it, which would get a second copy of much of the server.
+    #[inline(never)]
+    fn serve_boxed(self, lifecycle: Lifecycle) -> Pin<Box<dyn Future<Output = Result<(), Error>> + Send>> {
+        Box::pin(self.serve(lifecycle))
+    }
+
+    async fn serve(self, lifecycle: Lifecycle) -> Result<(), Error> {
         let Server { mut config, source, addresses, admin, outbound, inbound, upstreams, predecessor } = self;
         let Lifecycle { mut shutdown, mut reloads, mut replacements, before_close } = lifecycle;
         let shared = config.outbound.as_ref();
