@@ -1,6 +1,6 @@
 //! A child process in its own process group, which can be stopped together with everything that it started.
 //!
-//! Used by the command `lock` and by remote execution (`exec`). Processes that the child leaves in the background when
+//! Used by `lock`, `exec` and the watches of the agent. Processes that the child leaves in the background when
 //! it exits by itself keep running, as with Consul. The command `watch` uses only [`command`]: its handler stays in the
 //! process group of the command line, so that terminal signals reach both. Health checks run through the SDK.
 
@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process_group, test_kill_process_group, waitid};
-use tokio::io::AsyncReadExt as _;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::unix::pipe::Receiver;
 use tokio::process::{Child, Command};
 use tokio::time::{Instant, sleep, timeout_at};
@@ -96,12 +96,29 @@ impl ChildProcess {
     ///
     /// # Errors
     /// If the system cannot start it.
-    pub(crate) fn piped(mut command: Command) -> Result<(ChildProcess, ProcessOutput), ProgramError> {
+    pub(crate) fn piped(command: Command) -> Result<(ChildProcess, ProcessOutput), ProgramError> {
+        ChildProcess::spawn_piped(command, Stdio::null())
+    }
+
+    /// As [`ChildProcess::piped`], with bytes on standard input.
+    ///
+    /// # Errors
+    /// If the system cannot start the command.
+    pub(crate) fn with_input(command: Command, input: Vec<u8>) -> Result<(ChildProcess, ProcessOutput), ProgramError> {
+        let (mut program, output) = ChildProcess::spawn_piped(command, Stdio::piped())?;
+        if let Some(mut pipe) = program.child.stdin.take() {
+            // The write fails if the program does not read all of its input, which it is free to do.
+            tokio::spawn(async move { pipe.write_all(&input).await });
+        }
+        Ok((program, output))
+    }
+
+    fn spawn_piped(mut command: Command, input: Stdio) -> Result<(ChildProcess, ProcessOutput), ProgramError> {
         let start = || {
             let (reader, writer) = io::pipe()?;
             // Before the start: a failure afterwards would leave a process running unobserved.
             let pipe = Receiver::from_owned_fd(OwnedFd::from(reader))?;
-            command.stdout(writer.try_clone()?).stderr(writer).stdin(Stdio::null());
+            command.stdout(writer.try_clone()?).stderr(writer).stdin(input);
             // Dropping the command closes our copies of the writing end, so that the pipe ends with the processes.
             Ok((ChildProcess::spawn(command)?, ProcessOutput { pipe, is_open: true }))
         };

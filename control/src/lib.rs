@@ -13,6 +13,7 @@
 //!   writes archives of a registry.
 //! - `mask` hides secrets in texts that are shown, `printable` escapes control characters, `private_files` writes files
 //!   that only their owner can read, `text_encoding` decodes the text of files.
+//! - [`watch_handler`] runs a program or sends a request when something has changed.
 //! - [`local_state`] keeps what is registered with this agent, and writes it again when the registry lost it.
 //! - [`config_services`] registers services from configuration files, [`reload`] reads the files again, [`log_stream`]
 //!   serves the log over HTTP, [`tls`] holds certificates, [`telemetry`] metrics.
@@ -24,6 +25,7 @@
 pub mod command_line {}
 
 pub mod acl;
+mod api_target;
 pub mod change_log;
 pub mod check;
 mod child_process;
@@ -67,6 +69,7 @@ pub mod tls;
 mod traffic;
 mod ttl_timers;
 pub mod watch;
+pub mod watch_handler;
 pub mod xds;
 
 pub use error::Error;

@@ -75,6 +75,9 @@ impl Reloader {
         let flags = self.flags.clone();
         let read = tokio::task::spawn_blocking(move || Config::load(&flags)).await;
         let config = Arc::new(read.map_err(ReloadError::Interrupted)??);
+        for warning in config.warnings.iter().filter(|warning| !self.started.warnings.contains(warning)) {
+            warn!(setting = warning, "setting should be changed");
+        }
         let mut refused = Vec::new();
         for (name, hook) in &self.hooks {
             if let Err(reason) = hook(config.clone()).await {

@@ -4,6 +4,7 @@
 //! once for the conformance page.
 
 mod acl;
+mod agent_watches;
 mod basics;
 mod completion;
 mod doctor;

@@ -12,7 +12,6 @@ use callboard::Client;
 use callboard::config::{ClientBuilder, token_from_env, variable_in_use};
 use callboard::http::{Address, ApiResponse as Answer, TlsOptions};
 use callboard_proto::api::meta::FILTERED_BY_ACLS;
-use callboard_proto::api::query::escape;
 use clap::Args;
 use http::{Method, StatusCode};
 use serde::de::DeserializeOwned;
@@ -21,6 +20,7 @@ use serde_json::Value;
 use super::error::{Failure, Kind};
 use super::input::file_text;
 use super::output::print_note;
+pub(super) use crate::api_target::Target;
 
 /// The timeout of requests that do not wait for anything.
 pub(super) const PATIENCE: Duration = Duration::from_secs(60);
@@ -184,54 +184,6 @@ pub(super) struct Api {
     stale: bool,
 }
 
-/// A path with its query.
-#[derive(Debug, Clone)]
-pub(super) struct Target(String);
-
-impl Target {
-    /// Starts with a path.
-    pub(super) fn new(path: impl Into<String>) -> Self {
-        Self(path.into())
-    }
-
-    /// Starts with a path and an escaped argument.
-    pub(super) fn of(path: &str, rest: &str) -> Self {
-        // A segment of dots would be removed from the path.
-        match rest {
-            "." => Self(format!("{path}%2e")),
-            ".." => Self(format!("{path}%2e%2e")),
-            rest => Self(format!("{path}{}", escape(rest))),
-        }
-    }
-
-    /// Adds a parameter without a value, if `wanted`.
-    pub(super) fn flag(mut self, name: &str, wanted: bool) -> Self {
-        if wanted {
-            self.0.push(if self.0.contains('?') { '&' } else { '?' });
-            self.0.push_str(name);
-        }
-        self
-    }
-
-    /// Adds a parameter.
-    pub(super) fn parameter(self, name: &str, value: impl fmt::Display) -> Self {
-        self.flag(&format!("{name}={}", escape(&value.to_string())), true)
-    }
-
-    /// Adds a parameter, if `wanted`.
-    pub(super) fn parameter_if(self, name: &str, value: &str, wanted: bool) -> Self {
-        if wanted { self.parameter(name, value) } else { self }
-    }
-
-    /// Adds an optional parameter.
-    pub(super) fn maybe(self, name: &str, value: Option<&str>) -> Self {
-        match value {
-            Some(value) if !value.is_empty() => self.parameter(name, value),
-            _ => self,
-        }
-    }
-}
-
 impl Api {
     /// Creates the client of another agent.
     pub(super) fn at(address: &str, token: Option<Secret>) -> Result<Self, Failure> {
@@ -240,7 +192,7 @@ impl Api {
 
     /// The target with the parameters from the flags.
     pub(super) fn full(&self, target: Target, reads: bool) -> String {
-        target.maybe("dc", self.datacenter.as_deref()).flag("stale", reads && self.stale).0
+        target.maybe("dc", self.datacenter.as_deref()).flag("stale", reads && self.stale).as_str().to_owned()
     }
 
     /// Sends a request and returns the response with any status.
@@ -348,16 +300,5 @@ mod tests {
             let flags = ClientFlags::default().at(&Address::parse(text).unwrap());
             assert_eq!(flags.http_addr.as_deref(), Some(text));
         }
-    }
-
-    #[test]
-    fn targets_are_escaped() {
-        let check = |target: Target, expect: &str| assert_eq!(target.0, expect);
-        check(Target::of("/v1/kv/", "a/b c").flag("recurse", true), "/v1/kv/a%2Fb%20c?recurse");
-        check(Target::of("/v1/kv/", ".."), "/v1/kv/%2e%2e");
-        check(
-            Target::new("/a").flag("x", false).parameter("b", "c&d").maybe("e", None).parameter("f", 1),
-            "/a?b=c%26d&f=1",
-        );
     }
 }

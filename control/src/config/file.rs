@@ -110,6 +110,8 @@ keys! {
         pub(super) check: Vec<Value>,
         /// Several checks to register.
         pub(super) checks: Vec<Value>,
+        /// [Programs to run and URLs to call](watches.md) when something changes.
+        pub(super) watches: Vec<Value>,
         /// The config entries of a new cluster.
         pub(super) config_entries: EntryKeys,
         // Cluster.
@@ -263,7 +265,6 @@ keys! {
         version: OWN_BUILD,
         version_metadata: OWN_BUILD,
         version_prerelease: OWN_BUILD,
-        watches: "the agent runs no watch handlers; use the command `callboard watch`",
         xds: "xDS has no settings but ports.grpc and ports.grpc_tls",
     }
 }

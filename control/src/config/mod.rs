@@ -35,6 +35,7 @@ mod template;
 #[cfg(test)]
 mod tests;
 mod tls;
+mod watches;
 
 pub use acl::AclConfig;
 pub use cluster::ClusterSettings;

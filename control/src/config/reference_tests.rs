@@ -14,8 +14,8 @@ Files are HCL, JSON or TOML, with Consul's keys; `acl.enabled` stands for `acl {
 files of `-config-dir` by name, `-hcl`, the environment and [the flags](commands.md#agent), in this order. A later value replaces an
 earlier one, and lists are appended. An unknown key is an error. Durations are strings such as `\"1m30s\"`.
 
-`callboard validate FOLDER` checks files. `callboard reload` or SIGHUP applies services, checks, the log level, node metadata, limits and
-the agent's tokens; the log names changed keys that need a restart.
+`callboard validate FOLDER` checks files. `callboard reload` or SIGHUP applies services, checks, watches, the log level, node metadata,
+limits and the agent's tokens; the log names changed keys that need a restart.
 ";
 
 /// All keys with their paths. The keys of a TLS interface are listed once.

@@ -50,9 +50,8 @@ pub(super) fn gather(flags: &AgentFlags, environment: &Environment) -> Result<So
 /// Validates the merged settings and applies defaults.
 pub(super) fn resolve(flags: &AgentFlags, sources: Sources, host: &Host) -> Result<Config, ConfigError> {
     let dev = flags.is_dev();
-    let Settled { mut file, mut unneeded, definitions, mut warnings } = sources.finish()?;
-    // Unlike other ignored keys, this one leaves work undone.
-    warnings.extend(unneeded.remove("watches").map(|reason| format!("watches: {reason}")));
+    let Settled { mut file, unneeded, definitions, mut warnings } = sources.finish()?;
+    let watches = super::watches::resolve(&file.watches, &mut warnings);
     warnings.extend(without_cloud_join(&mut file)?);
     warnings.extend(TlsSettings::without_certificate(&mut file));
     let connect = ConnectSettings::resolve(&file)?;
@@ -135,6 +134,7 @@ pub(super) fn resolve(flags: &AgentFlags, sources: Sources, host: &Host) -> Resu
             _ => return Err(invalid("session_ttl_min", "must be at most 24h")),
         },
         definitions,
+        watches,
         cluster: ClusterSettings::resolve(&file, dev)?,
         tls: TlsSettings::resolve(&file)?,
         connect,

@@ -16,6 +16,7 @@ use super::log::LogSettings;
 use super::net::NetSettings;
 use super::telemetry::TelemetrySettings;
 use super::tls::TlsSettings;
+use crate::watch_handler::WatchDefinition;
 
 /// The validated settings of a control node.
 #[derive(Debug, Clone, PartialEq)]
@@ -64,6 +65,8 @@ pub struct Config {
     pub session_ttl_min: Duration,
     /// Services and checks from the files.
     pub definitions: Definitions,
+    /// Watches with their handlers.
+    pub watches: Vec<WatchDefinition>,
     /// Config entries that are created if none has their name.
     pub config_entries: Vec<ConfigEntry>,
     /// The role of this node in the cluster.

@@ -323,9 +323,12 @@ fn test_servers_of_go_programs_start() {
 }
 
 #[test]
-fn watches_that_do_not_run_are_a_warning() {
-    let config = settle(&dev(), &[r#"{"watches": [{"type": "nodes", "args": ["true"]}]}"#]).unwrap();
-    assert_eq!(config.warnings, ["watches: the agent runs no watch handlers; use the command `callboard watch`"]);
+fn watches_of_all_files_are_joined_and_an_invalid_one_is_a_warning() {
+    let files =
+        [r#"{"watches": [{"type": "nodes", "args": ["true"]}]}"#, r#"{"watches": {"type": "key", "handler": "true"}}"#];
+    let config = settle(&dev(), &files).unwrap();
+    assert_eq!(config.watches.len(), 1);
+    assert_eq!(config.warnings, ["watches[1] does not run: this watch type requires key"]);
 }
 
 #[test]

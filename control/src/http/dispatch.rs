@@ -6,12 +6,14 @@
 use std::net::IpAddr;
 use std::time::Instant;
 
+use bytes::Bytes;
 use callboard_proto::api::meta::TOKEN;
 use callboard_proto::api::query::Params;
 use http::header::{AUTHORIZATION, CACHE_CONTROL, CONNECTION};
 use http::request::Parts;
 use http::uri::PathAndQuery;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, StatusCode};
+use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use percent_encoding::percent_decode_str;
 
@@ -58,6 +60,23 @@ pub(super) async fn handle(api: &Api, request: Request<Incoming>, peer: Peer) ->
         response = api.zipped.compress_response(response).await;
     }
     api.telemetry.record_response(route, writes, started, response)
+}
+
+/// Answers a GET request of this process itself, which so needs no port and no certificate.
+///
+/// # Errors
+/// If the target or the token cannot be part of a request.
+pub(crate) async fn read_locally(
+    api: &Api,
+    target: &str,
+    token: Option<&Secret>,
+) -> http::Result<http::Response<Bytes>> {
+    let token: &str = token.map_or("", |token| token.reveal());
+    let (parts, ()) = Request::get(target).header(TOKEN, token).body(())?.into_parts();
+    let (_, response) = answer(api, parts, &mut None, Peer { address: None, tls: false }, Instant::now()).await;
+    let (head, body) = response.into_parts();
+    let Ok(body) = body.collect().await;
+    Ok(http::Response::from_parts(head, body.to_bytes()))
 }
 
 /// The response, and the index of its route.

@@ -42,6 +42,7 @@ mod turns;
 
 pub use api::{Api, Parts, Reload};
 pub use browser_guard::HostNames;
+pub(crate) use dispatch::read_locally;
 pub(crate) use handlers::health::entry as service_entry;
 pub use limits::{HttpLimits, Rate, RateMode};
 pub use route_table::names as routes;

@@ -17,6 +17,7 @@ use crate::registry::{Command, NodeUpdate, Registration};
 use crate::reload::Reloader;
 use crate::settings;
 use crate::tls::{self, Tls};
+use crate::watch_handler::Watches;
 
 /// The services and checks of the configuration files, as rows of this node.
 pub(super) fn definition_rows(config: &Config) -> Result<Vec<crate::config_services::Definition>, String> {
@@ -88,5 +89,12 @@ pub(super) fn reload_definitions(reloader: &mut Reloader, services: Arc<ConfigSe
             let rows = definition_rows(&config)?;
             services.apply(rows).await.map_err(|error| error.to_string())
         })
+    });
+}
+
+pub(super) fn reload_watches(reloader: &mut Reloader, watches: Arc<Watches>) {
+    reloader.on_reload("watches", move |config| {
+        watches.apply(&config.watches);
+        Box::pin(std::future::ready(Ok(())))
     });
 }

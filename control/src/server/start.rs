@@ -16,7 +16,7 @@ use tracing::{error, info, warn};
 
 use super::hooks::{
     definition_rows, reload_certificates, reload_definitions, reload_http_limits, reload_identity, reload_log_level,
-    reload_tokens,
+    reload_tokens, reload_watches,
 };
 use super::open_access::{warn_of_anonymous_writes, warn_of_open_access};
 use super::options::{self, acl_settings, authority_options, cluster_options, dns_options, identity, tls_settings};
@@ -42,6 +42,7 @@ use crate::reload::Reloader;
 use crate::session::{SessionSettings, Sessions};
 use crate::telemetry::Telemetry;
 use crate::tls::{Purpose, Tls};
+use crate::watch_handler::Watches;
 use crate::xds::{GrpcListener, Xds};
 use crate::{acl, change_log, connect, dns, event, exec, service_manager, session, settings, telemetry, tls, xds};
 
@@ -164,6 +165,9 @@ impl Server {
         let certificates: Vec<Arc<Tls>> = tls.iter().chain(&grpc_tls).cloned().chain(between).collect();
         reload_certificates(&mut reloader, certificates.clone());
         reload_definitions(&mut reloader, services.clone());
+        let tasks = TaskTracker::new();
+        let watches = Arc::new(Watches::new(tasks.clone(), stop.clone()));
+        reload_watches(&mut reloader, watches.clone());
         let reloader = Arc::new(reloader);
         let reload = {
             let reloader = reloader.clone();
@@ -204,7 +208,6 @@ impl Server {
         let (cluster_of, acl_of, of) = (cluster.clone(), acl.clone(), identity.clone());
         let xds = Xds::new(cluster_of, acl_of, authority.clone(), of, telemetry.clone(), stop.clone());
         cluster.set_stream_handler(xds::answer_agents(xds.clone()));
-        let tasks = TaskTracker::new();
         if !config.cluster.retry_join.is_empty() {
             tasks.spawn(join_or_stop(cluster.clone(), config.cluster.clone(), stop.clone()));
         }
@@ -223,6 +226,7 @@ impl Server {
             Err(reason) => error!(reason, "services of the configuration files are not registered"),
         }
         tasks.spawn(local_state::run(local.clone(), stop.clone()));
+        watches.start(&api, &config.watches);
         if config.auto_reload {
             tasks.spawn(reloader.clone().follow_files(stop.clone()));
         }
