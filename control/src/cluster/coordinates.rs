@@ -1,7 +1,7 @@
 //! Writes this node's network coordinate to the registry when it has changed enough to matter.
 //!
-//! Each node writes its own coordinate; concurrent writes share a log entry. The total rate is bounded for any cluster
-//! size.
+//! Each node writes its own coordinate, which costs the servers a log entry and a sync. The total rate is bounded for any
+//! cluster size.
 
 use std::time::Duration;
 
@@ -19,7 +19,10 @@ use crate::registry::{Command, NodeCoordinate};
 const INITIAL_INTERVAL: Duration = Duration::from_secs(1);
 /// The shortest interval afterwards.
 const INTERVAL_MIN: Duration = Duration::from_secs(15);
-/// The most coordinates that all nodes together write per second.
+/// How many coordinates all nodes together write per second, as long as each has its turn within `INTERVAL_LONG`.
+const RATE: u32 = 2;
+const INTERVAL_LONG: Duration = Duration::from_secs(120);
+/// The same in larger clusters, at most.
 const RATE_MAX: u32 = 64;
 /// The least distance from the written coordinate that is worth a write: in seconds, and as a share of the distance
 /// from the origin.
@@ -31,7 +34,7 @@ const ERROR_CHANGE_MIN: f64 = 0.1;
 /// Runs until stopped.
 pub(super) async fn run(cluster: Cluster, stop: CancellationToken) {
     let Ok(node) = NodeName::parse(&cluster.local_member().name) else { return };
-    let (begun, mut interval) = (Instant::now(), INITIAL_INTERVAL);
+    let (begun, mut interval, mut was_known) = (Instant::now(), INITIAL_INTERVAL, false);
     loop {
         tokio::select! {
             () = stop.cancelled() => return,
@@ -51,14 +54,22 @@ pub(super) async fn run(cluster: Cluster, stop: CancellationToken) {
                 debug!(error = &error as &dyn std::error::Error, "writing the node coordinate failed; retrying");
             }
         }
-        interval = if is_known { interval_for(cluster.members().len()) } else { INITIAL_INTERVAL };
+        let usual = interval_for(cluster.members().len());
+        interval = match (was_known, is_known) {
+            (_, false) => INITIAL_INTERVAL,
+            // Nodes that started together spread their writes over the interval.
+            (false, true) => INTERVAL_MIN + (usual - INTERVAL_MIN).mul_f64(fastrand::f64()),
+            (true, true) => usual,
+        };
+        was_known = is_known;
     }
 }
 
 /// The interval of each node in a cluster of this size.
 fn interval_for(members: usize) -> Duration {
     let members = u32::try_from(members).unwrap_or(u32::MAX);
-    INTERVAL_MIN.max(Duration::from_secs(1) * members / RATE_MAX)
+    let at = |rate: u32| Duration::from_secs(1) * members / rate;
+    at(RATE).clamp(INTERVAL_MIN, INTERVAL_LONG).max(at(RATE_MAX))
 }
 
 /// Whether the coordinate or its error estimate changed enough to be written.
@@ -93,6 +104,8 @@ mod tests {
     #[test]
     fn the_write_rate_is_bounded_for_any_cluster_size() {
         assert_eq!(interval_for(3), INTERVAL_MIN);
-        assert_eq!(interval_for(6400), Duration::from_secs(100));
+        assert_eq!(interval_for(200), Duration::from_secs(100));
+        assert_eq!(interval_for(5000), INTERVAL_LONG);
+        assert_eq!(interval_for(64_000), Duration::from_secs(1000));
     }
 }
