@@ -71,9 +71,15 @@ await drive(async (page) => {
         await sleep(250);
       }
     }
-    await tools.send("HeapProfiler.collectGarbage");
-    const { usedSize, embedderHeapUsedSize } = await tools.send("Runtime.getHeapUsage");
-    return (usedSize + embedderHeapUsedSize) / 1e6;
+    // The page goes on between a collection and the reading, which then includes new garbage.
+    const readings = [];
+    while (readings.length < 7) {
+      await tools.send("HeapProfiler.collectGarbage");
+      const { usedSize, embedderHeapUsedSize } = await tools.send("Runtime.getHeapUsage");
+      readings.push((usedSize + embedderHeapUsedSize) / 1e6);
+    }
+    console.log(`# memory after collections: ${readings.map((size) => size.toFixed(1)).join(", ")} MB`);
+    return Math.min(...readings);
   };
   const [before, after] = [await type(20), await type(seconds)];
   const rate = stop();
