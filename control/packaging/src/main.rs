@@ -123,7 +123,6 @@ fn build(target: &str) -> Result<PathBuf> {
     command.args(["--package", "callboard-control", "--package", "callboard-sidecar"]);
     // With an explicit target, the flags do not apply to build scripts and procedural macros, which must be dynamic.
     command.args(["--target", target]).env("RUSTFLAGS", flags(target));
-    command.env("CARGO_PROFILE_DIST_STRIP", "symbols");
     let status = command.status().context("starting cargo")?;
     ensure!(status.success(), "cargo build ended with {status}");
     Ok(PathBuf::from(std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into())).join(target).join("dist"))
