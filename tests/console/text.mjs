@@ -16,6 +16,9 @@ await api("PUT", "/v1/catalog/register", {
   ],
 });
 
+// The middle of a long link is cut off by its cell.
+const START = { position: { x: 4, y: 8 } };
+
 await drive(async (page) => {
   const wide = () => page.evaluate(() => document.documentElement.scrollWidth > innerWidth);
   const check = async (path) => {
@@ -36,7 +39,7 @@ await drive(async (page) => {
   await check("services/odd/callers");
   await check("nodes/edge");
   // The link to the instance finds it, whatever its id.
-  await page.locator(".row-link").first().click();
+  await page.locator(".row-link").first().click(START);
   await page.getByRole("heading", { level: 1, name: "a/b?c#d%2F" }).waitFor();
   await page.getByRole("heading", { name: "Registration" }).waitFor();
   await page.reload();
