@@ -98,7 +98,7 @@ pub mod http {
     // Only for our own programs.
     #[doc(hidden)]
     pub use crate::{
-        net::{Bounds, PooledConnection, SendError, discard},
+        net::{Bounds, PooledConnection, SendError, discard, poll_write_joined},
         registry::{Transport, TransportSettings},
     };
 }

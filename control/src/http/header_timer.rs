@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use callboard::http::poll_write_joined;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::Sleep;
 
@@ -83,7 +84,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for HeaderTimer<S> {
         context: &mut Context<'_>,
         parts: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write_vectored(context, parts)
+        poll_write_joined(Pin::new(&mut self.stream), context, parts)
     }
 
     fn is_write_vectored(&self) -> bool {

@@ -64,7 +64,8 @@ impl Deadline {
     /// Reads the deadline from the headers of a request: gRPC's header, else Callboard's, else Envoy's.
     #[must_use]
     pub fn of(headers: &HeaderMap) -> Option<Self> {
-        if headers.is_empty() {
+        // Most requests have few headers and none of these, and each lookup would hash its name.
+        if !headers.keys().any(|name| *name == GRPC || *name == TIMEOUT || *name == ENVOY) {
             return None;
         }
         let text = |name: &HeaderName| headers.get(name).and_then(|value| value.to_str().ok());

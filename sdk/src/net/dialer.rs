@@ -13,6 +13,7 @@ use tokio::net::{TcpStream, UnixStream};
 use tokio::sync::mpsc;
 
 use super::address::UNIX;
+use super::small_write::poll_write_joined;
 #[cfg(feature = "tls")]
 use super::tls::Tls;
 
@@ -150,7 +151,7 @@ impl AsyncWrite for Stream {
         cx: &mut Context<'_>,
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        self.io().poll_write_vectored(cx, slices)
+        poll_write_joined(self.io(), cx, slices)
     }
 
     fn is_write_vectored(&self) -> bool {

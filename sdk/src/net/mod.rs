@@ -16,6 +16,7 @@ mod replay_body;
 mod request_body;
 mod resolver;
 mod shared_connections;
+mod small_write;
 mod tasks;
 #[cfg(feature = "tls")]
 mod tls;
@@ -37,6 +38,7 @@ pub use pooled_connection::{PooledConnection, SendError};
 pub use replay_body::ReplayBody;
 pub use request_body::RequestBody;
 pub(crate) use resolver::Resolver;
+pub use small_write::poll_write_joined;
 pub(crate) use tasks::Tasks;
 #[cfg(feature = "check")]
 pub(crate) use tls::AnyCertificate;

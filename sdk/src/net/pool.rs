@@ -98,8 +98,9 @@ impl<K: Copy + Eq + Hash + Send + 'static, B: RequestBody> Pool<K, B> {
         if self.settings().protocol == Protocol::Http2 {
             return self.lease_shared(key, authority, socket, bounds).await;
         }
-        let (stream, count, opening) = self.open(key, authority, socket, bounds).await?;
-        let sender = connect::http1(stream, authority, count).await?;
+        // Handshakes are boxed, because every call copies its future and few open a connection.
+        let (stream, count, opening) = Box::pin(self.open(key, authority, socket, bounds)).await?;
+        let sender = Box::pin(connect::http1(stream, authority, count)).await?;
         drop(opening);
         Ok(self.http1(key, sender, false))
     }
@@ -120,7 +121,7 @@ impl<K: Copy + Eq + Hash + Send + 'static, B: RequestBody> Pool<K, B> {
         if let Some(leased) = shared.lease() {
             return Ok(pooled(leased, true));
         }
-        let (stream, count, opening) = match self.open(key, authority, socket, bounds).await {
+        let (stream, count, opening) = match Box::pin(self.open(key, authority, socket, bounds)).await {
             Ok(opened) => opened,
             // The request waits for a stream of an open connection.
             Err(error @ ConnectError::Bound { .. }) => {
@@ -129,7 +130,7 @@ impl<K: Copy + Eq + Hash + Send + 'static, B: RequestBody> Pool<K, B> {
             Err(error) => return Err(error),
         };
         let usage = Usage::new();
-        let sender = connect::http2(stream, authority, count, Arc::clone(&usage), self.shared.ping).await?;
+        let sender = Box::pin(connect::http2(stream, authority, count, Arc::clone(&usage), self.shared.ping)).await?;
         drop(opening);
         let (leased, surplus) = shared.add(sender, usage);
         if surplus {

@@ -5,17 +5,23 @@
 //! direction.
 
 use http::header::{
-    CONNECTION, CONTENT_LENGTH, COOKIE, HeaderMap, HeaderName, HeaderValue, TE, TRANSFER_ENCODING, UPGRADE,
+    CONNECTION, CONTENT_LENGTH, COOKIE, HeaderMap, HeaderName, HeaderValue, PROXY_AUTHENTICATE, PROXY_AUTHORIZATION,
+    TE, TRANSFER_ENCODING, UPGRADE,
 };
 
 const KEEP_ALIVE: HeaderName = HeaderName::from_static("keep-alive");
 const PROXY_CONNECTION: HeaderName = HeaderName::from_static("proxy-connection");
+/// The headers of one hop in both directions.
+static HOP: [HeaderName; 5] = [CONNECTION, KEEP_ALIVE, PROXY_CONNECTION, TRANSFER_ENCODING, UPGRADE];
 
 /// Removes the headers of the client's hop. Returns the protocol that the client wants to upgrade to.
 pub(crate) fn strip_request(headers: &mut HeaderMap) -> Option<HeaderValue> {
+    if !has_hop_header(headers) {
+        return None;
+    }
     let upgrade = strip_connection(headers);
     // Proxy credentials are not meant for the instance.
-    headers.remove(http::header::PROXY_AUTHORIZATION);
+    headers.remove(PROXY_AUTHORIZATION);
     // Only the willingness to receive trailers is forwarded; transfer codings apply to one hop.
     let wants_trailers = headers.remove(TE).is_some_and(|value| {
         value.to_str().is_ok_and(|text| text.split(',').any(|part| part.trim().eq_ignore_ascii_case("trailers")))
@@ -28,8 +34,14 @@ pub(crate) fn strip_request(headers: &mut HeaderMap) -> Option<HeaderValue> {
 
 /// Removes the headers of the instance's hop. Returns the protocol that the instance upgrades to.
 pub(crate) fn strip_response(headers: &mut HeaderMap) -> Option<HeaderValue> {
-    headers.remove(http::header::PROXY_AUTHENTICATE);
-    strip_connection(headers)
+    let upgrade = strip_connection(headers);
+    headers.remove(PROXY_AUTHENTICATE);
+    upgrade
+}
+
+/// Returns whether there may be something to remove. One pass costs less than a lookup of each name.
+fn has_hop_header(headers: &HeaderMap) -> bool {
+    headers.keys().any(|name| *name == TE || *name == PROXY_AUTHORIZATION || HOP.contains(name))
 }
 
 /// Returns the transfer codings other than `chunked`, which are not decoded here (RFC 9112 section 6.1). Without the
@@ -85,7 +97,6 @@ fn strip_connection(headers: &mut HeaderMap) -> Option<HeaderValue> {
             .filter_map(|name| HeaderName::from_bytes(name.as_bytes()).ok())
             .filter(|name| !is_end_to_end(name))
             .collect();
-        headers.remove(CONNECTION);
         for name in named {
             let value = headers.remove(&name);
             if name == UPGRADE {
@@ -93,7 +104,7 @@ fn strip_connection(headers: &mut HeaderMap) -> Option<HeaderValue> {
             }
         }
     }
-    for name in [KEEP_ALIVE, PROXY_CONNECTION, TRANSFER_ENCODING, UPGRADE] {
+    while let Some(name) = headers.keys().find_map(|name| HOP.iter().find(|hop| *hop == name)) {
         headers.remove(name);
     }
     upgrade
