@@ -2,7 +2,7 @@
 
 use std::path::Path;
 use std::process::Command;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use callboard_tests::binaries::workspace;
 use callboard_tests::change_stream::{ChangeStream, IdentityOf};
@@ -168,6 +168,23 @@ fn other_permissions_begin_with_the_whole_answer() {
     // Without a token, the stream ends, and the client learns why when it asks again.
     write("DELETE", &format!("/v1/acl/token/{}", text(&token, "/AccessorID")), Value::Null);
     assert!(stream.next_line().is_err());
+}
+
+#[test]
+fn a_quiet_stream_tells_that_it_is_alive_and_goes_on() {
+    let node = Node::dev();
+    let mut stream = ChangeStream::open(node.http, "/v1/kv/a/?recurse", None, |row| vec![text(row, "/Key")]);
+    stream.next_line().expect("the whole answer");
+    let written = Instant::now();
+    drop(node.http.put("/v1/kv/a/x", "1").ok());
+    let index = stream.next_line().expect("the change")["Index"].take();
+    assert_eq!(
+        stream.next_line().expect("a sign of life"),
+        json!({"Index": index, "KnownLeader": true, "LastContact": 0})
+    );
+    assert!(written.elapsed() >= Duration::from_secs(10), "the silence counts from the last line");
+    drop(node.http.delete("/v1/kv/a/x").ok());
+    assert_eq!(stream.next_line().expect("the change")["Gone"], json!([["a/x"]]));
 }
 
 /// The program of the documentation, as it stands there.

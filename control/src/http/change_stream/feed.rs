@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use twox_hash::XxHash3_64;
 
 use super::super::question::{Answer, BlockingQuery};
-use super::super::response_cache::AnswerAge;
+use super::super::response_cache::{AnswerAge, ResponseCache, SharedAnswer};
 use crate::acl::Access;
 use crate::registry::Registry;
 
@@ -72,9 +72,7 @@ struct Changes {
     /// Increases with each comparison; rows that were not seen in the last one are gone.
     round: u64,
     /// For answers without rows: the last one.
-    last: Bytes,
-    /// The whole answer in the present state, once a reader needed it.
-    whole: Option<Bytes>,
+    last: Option<Bytes>,
     lines: VecDeque<Bytes>,
     /// How many lines were dropped, and the size of the others.
     dropped: u64,
@@ -93,36 +91,48 @@ impl Feed {
         &self.name
     }
 
-    /// Returns the lines after a position and the new position. `registry` returns the present state.
+    /// Returns the lines after a position and the new position. `registry` returns the present state. Whole answers
+    /// are shared through `answers`, which is bounded: all feeds together would hold the catalog once more, as JSON.
     pub(super) fn read(
         &self,
         position: Position,
         registry: impl FnOnce() -> Arc<Registry>,
         question: &dyn BlockingQuery,
         access: &Access,
+        answers: &ResponseCache,
     ) -> (Vec<Bytes>, Position) {
         let mut changes = self.shared.lock();
         // Read within the lock, so that the states follow one another.
         let registry = registry();
         let age = AnswerAge { restore_generation: registry.restore_generation(), index: question.index(&registry) };
-        if changes.age != Some(age) {
-            changes.advance(age, &registry, question, access);
-        }
+        let encoded = if changes.age == Some(age) { None } else { changes.advance(age, &registry, question, access) };
+        let whole = || {
+            let body = encoded.or_else(|| changes.last.clone());
+            let body = whole_line(age, &body.unwrap_or_else(|| whole_answer(question, &registry, access)));
+            SharedAnswer { body, left_out: false }
+        };
         let end = changes.dropped + changes.lines.len() as u64;
         let due = match position.0.and_then(|read| read.checked_sub(changes.dropped)) {
             Some(read) => changes.lines.range(read as usize..).cloned().collect(),
-            None => vec![changes.whole(age, &registry, question, access)],
+            // An answer without rows may have changed without its index since it was shared.
+            None if changes.last.is_some() => vec![whole().body],
+            None => vec![answers.get(&self.name, age, whole).body],
         };
         (due, Position(Some(end)))
     }
 }
 
 impl Changes {
-    /// Adds the line that leads to a state.
-    fn advance(&mut self, age: AnswerAge, registry: &Registry, question: &dyn BlockingQuery, access: &Access) {
+    /// Adds the line that leads to a state. Returns the whole answer if all its rows had to be encoded.
+    fn advance(
+        &mut self,
+        age: AnswerAge,
+        registry: &Registry,
+        question: &dyn BlockingQuery,
+        access: &Access,
+    ) -> Option<Bytes> {
         let before = self.age.replace(age).filter(|before| before.restore_generation == age.restore_generation);
         let follows = before.is_some();
-        self.whole = None;
         self.round += 1;
         if !follows {
             self.rows.clear();
@@ -156,13 +166,13 @@ impl Changes {
         });
         if !is_partial && !question.rows(registry, access, &mut |id, version, row| compare(id, version, row, false)) {
             let answer = whole_answer(question, registry, access);
-            if !follows || answer != self.last {
-                self.last = answer;
-                let line = whole_line(age, &self.last);
-                self.whole = Some(line.clone());
-                self.push(line, follows);
+            if !follows {
+                self.restart();
+            } else if self.last.as_ref() != Some(&answer) {
+                self.push(whole_line(age, &answer));
             }
-            return;
+            self.last = Some(answer);
+            return None;
         }
         if !is_partial {
             rows.retain(|identity, row| {
@@ -173,10 +183,10 @@ impl Changes {
             });
         }
         if !follows {
-            let line = whole_line(age, &[&b"["[..], &set.join(&b","[..]), b"]"].concat());
-            self.whole = Some(line.clone());
-            self.push(line, false);
-        } else if !set.is_empty() || !gone.is_empty() {
+            self.restart();
+            return Some([&b"["[..], &set.join(&b","[..]), b"]"].concat().into());
+        }
+        if !set.is_empty() || !gone.is_empty() {
             let mut line = format!("{{\"Index\":{}", age.index.on_wire()).into_bytes();
             if !set.is_empty() {
                 line.extend_from_slice(b",\"Set\":[");
@@ -187,25 +197,26 @@ impl Changes {
                 line.extend_from_slice(format!(",\"Gone\":[{}]", gone.join(",")).as_bytes());
             }
             line.extend_from_slice(b"}\n");
-            self.push(line.into(), true);
+            self.push(line.into());
         }
+        None
     }
 
-    /// Adds a line; one that does not follow the others replaces them.
-    fn push(&mut self, line: Bytes, follows: bool) {
+    fn push(&mut self, line: Bytes) {
         self.bytes += line.len();
         self.lines.push_back(line);
-        let keep = if follows { LINES_MAX } else { 0 };
-        while self.lines.len() > keep || self.bytes > BYTES_MAX {
+        while self.lines.len() > LINES_MAX || self.bytes > BYTES_MAX {
             let Some(line) = self.lines.pop_front() else { break };
             self.bytes -= line.len();
             self.dropped += 1;
         }
     }
 
-    /// The whole answer in the present state, as a line.
-    fn whole(&mut self, age: AnswerAge, registry: &Registry, question: &dyn BlockingQuery, access: &Access) -> Bytes {
-        self.whole.get_or_insert_with(|| whole_line(age, &whole_answer(question, registry, access))).clone()
+    /// Puts every reader behind the lines, so that it gets the whole answer.
+    fn restart(&mut self) {
+        self.dropped += self.lines.len() as u64 + 1;
+        self.lines.clear();
+        self.bytes = 0;
     }
 }
 

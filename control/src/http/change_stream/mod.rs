@@ -6,6 +6,7 @@
 
 mod feed;
 
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,8 +14,8 @@ use bytes::Bytes;
 use callboard_proto::api::query::{Consistency, ReadOptions};
 use http::HeaderValue;
 use http::header::CONTENT_TYPE;
-use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
+use tokio::time::{Instant, Sleep};
+use tokio_util::sync::WaitForCancellationFutureOwned;
 
 pub(super) use self::feed::ChangeFeeds;
 use self::feed::{Feed, Position};
@@ -58,7 +59,8 @@ pub(super) async fn open(call: &Call<'_>, options: &ReadOptions, question: Strea
     let mut response = Response::new(ResponseBody::default());
     stamp(&mut response, question.index(&view.registry), &view, options);
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(MEDIA_TYPE));
-    let lines = Lines {
+    // Boxed, because it moves with every line.
+    let lines = Box::new(Lines {
         name: stream_name(call),
         token: call.token.clone(),
         question,
@@ -66,10 +68,11 @@ pub(super) async fn open(call: &Call<'_>, options: &ReadOptions, question: Strea
         feed: None,
         sent: now,
         end: now + LIFE.mul_f64(1.0 + fastrand::f64() / 2.0),
-        stop: api.stop.child_token(),
+        timer: Box::pin(tokio::time::sleep_until(now + SILENCE_MAX)),
+        stopped: Box::pin(api.stop.child_token().cancelled_owned()),
         _waits: api.telemetry.waiter(),
         api,
-    };
+    });
     let lines = futures_util::stream::unfold((lines, Vec::new()), |(mut lines, mut due)| async move {
         if due.is_empty() {
             due = lines.next().await?;
@@ -107,37 +110,60 @@ struct Lines {
     /// When the last line was sent.
     sent: Instant,
     end: Instant,
-    /// Not shared, because each wait takes its lock.
-    stop: CancellationToken,
+    /// Ends no later than the silence and the stream. A line does not move it, because all timers share a lock.
+    timer: Pin<Box<Sleep>>,
+    /// Of a token that is not shared, because each wait takes its lock.
+    stopped: Pin<Box<WaitForCancellationFutureOwned>>,
     /// Counts the stream among the blocked reads.
     _waits: GaugeGuard,
+}
+
+/// Why a stream looks for lines.
+#[derive(PartialEq, Eq)]
+enum Wake {
+    Change,
+    Silence,
 }
 
 impl Lines {
     /// Waits for the next lines; `None` ends the stream. The client asks again, and learns why if it has to.
     async fn next(&mut self) -> Option<Vec<Bytes>> {
+        let mut is_first = self.feed.is_none();
         loop {
-            let due = self.due()?;
+            let is_silent = !std::mem::take(&mut is_first) && self.wait().await? == Wake::Silence;
+            let mut due = self.due()?;
+            if due.is_empty() && is_silent {
+                due.push(self.idle_line().await?);
+            }
             if !due.is_empty() {
                 self.sent = Instant::now();
                 return Some(due);
             }
-            let silence_ends = (self.sent + SILENCE_MAX).min(self.end);
-            tokio::select! {
-                () = self.subscription.changed() => if self.sent.elapsed() < GATHER {
-                    tokio::time::sleep_until(self.sent + GATHER).await;
-                },
-                () = tokio::time::sleep_until(silence_ends) => {
-                    if Instant::now() >= self.end {
-                        return None;
-                    }
-                    self.sent = Instant::now();
-                    let due = self.due()?;
-                    return Some(if due.is_empty() { vec![self.idle_line().await?] } else { due });
-                }
-                () = self.stop.cancelled() => return None,
-            }
         }
+    }
+
+    /// Waits until a line may be due; `None` ends the stream.
+    async fn wait(&mut self) -> Option<Wake> {
+        loop {
+            tokio::select! {
+                biased;
+                () = &mut self.stopped => return None,
+                () = &mut self.timer => {}
+                () = self.subscription.changed() => break,
+            }
+            let (now, silence_ends) = (Instant::now(), self.sent + SILENCE_MAX);
+            if now >= self.end {
+                return None;
+            }
+            if now >= silence_ends {
+                return Some(Wake::Silence);
+            }
+            self.timer.as_mut().reset(silence_ends.min(self.end));
+        }
+        if self.sent.elapsed() < GATHER {
+            tokio::time::sleep_until(self.sent + GATHER).await;
+        }
+        Some(Wake::Change)
     }
 
     /// The lines that the client does not have yet. `None` if it may not read any longer.
@@ -156,7 +182,8 @@ impl Lines {
         };
         // The registry may be replaced while another stream reads it: the feed takes the present one.
         drop(registry);
-        let (due, position) = feed.read(position, || self.api.cluster.registry(), &*self.question, &access);
+        let registry = || self.api.cluster.registry();
+        let (due, position) = feed.read(position, registry, &*self.question, &access, &self.api.answers);
         self.feed = Some((feed, position));
         Some(due)
     }
