@@ -20,7 +20,13 @@ pub struct Timings(Mutex<Window>);
 impl Timings {
     /// Records an operation that ends now.
     pub(crate) fn record(&self, begun: Instant) {
-        self.record_millis(begun.elapsed().as_secs_f64() * 1000.0);
+        self.record_between(begun, Instant::now());
+    }
+
+    /// Records an operation that has just ended.
+    pub(crate) fn record_between(&self, begun: Instant, ended: Instant) {
+        let millis = ended.duration_since(begun).as_secs_f64() * 1000.0;
+        self.0.lock().observe(ended.duration_since(*START).as_secs() / SLICE_SECONDS, millis);
     }
 
     /// Records a duration in milliseconds.

@@ -137,10 +137,14 @@ impl Cluster {
         if stale && stale_max.is_none_or(|max| last_contact <= max) {
             return Ok(View { registry: self.registry(), known_leader, last_contact });
         }
-        match consistency {
-            Consistency::Consistent => self.read_barriers.wait(ReadGuarantee::Quorum).await?,
-            Consistency::Stale | Consistency::Leader if self.is_sole_leader() => {}
-            Consistency::Stale | Consistency::Leader => self.read_barriers.wait(ReadGuarantee::Lease).await?,
+        let guarantee = match consistency {
+            Consistency::Consistent => Some(ReadGuarantee::Quorum),
+            Consistency::Stale | Consistency::Leader if self.is_sole_leader() => None,
+            Consistency::Stale | Consistency::Leader => Some(ReadGuarantee::Lease),
+        };
+        if let Some(guarantee) = guarantee {
+            // Boxed, because it would be most of the state of every read.
+            Box::pin(self.read_barriers.wait(guarantee)).await?;
         }
         Ok(View { registry: self.registry(), known_leader: true, last_contact: Duration::ZERO })
     }

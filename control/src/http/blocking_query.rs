@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use super::change_stream;
 use super::question::{Answer, BlockingQuery};
-use super::read_headers::{stamp, stamp_cache};
+use super::read_headers::{stamp, stamp_cache, stamped_json};
 use super::reply::{self, Failure, Response};
 use super::request::Call;
 use super::response_cache::{AnswerAge, SharedAnswer};
@@ -124,20 +124,24 @@ pub(super) fn answer(
                 },
             );
             left_out = Some(shared.left_out);
-            Answer::Json(shared.body)
+            // JSON is never empty.
+            if shared.body.is_empty() { Answer::Absent } else { Answer::Json(shared.body) }
         }
         None => question.answer(registry, &access),
     };
+    let stamped = |mut response| {
+        stamp(&mut response, index, view, options);
+        response
+    };
     let mut response = match encoded {
-        Answer::Json(body) => reply::json_bytes(body),
+        Answer::Json(body) => stamped_json(body, index, view, options),
         Answer::Absent => {
             let mut response = reply::empty();
             *response.status_mut() = StatusCode::NOT_FOUND;
-            response
+            stamped(response)
         }
-        Answer::Ready(response) => *response,
+        Answer::Ready(response) => stamped(*response),
     };
-    stamp(&mut response, index, view, options);
     if options.cached && question.is_cacheable() {
         stamp_cache(&mut response, call);
     }

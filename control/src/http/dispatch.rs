@@ -3,6 +3,7 @@
 //! Decodes the path, finds the route, parses the query, runs the handler with a [`Call`], and records the response in
 //! the metrics.
 
+use std::borrow::Cow;
 use std::net::IpAddr;
 use std::time::Instant;
 
@@ -101,13 +102,9 @@ async fn answer(
     // Headers and path refer to the connection's read buffer, which a blocked read must not keep in memory.
     drop((parts.headers, parts.uri));
     let (raw, query) = target.split_once('?').unwrap_or((&target, ""));
-    let path = percent_decode_str(raw).decode_utf8();
-    let path = match &path {
-        Ok(path) if !path.chars().any(char::is_control) || api.limits.load().unprintable_paths => path.as_ref(),
-        _ => {
-            let text = "Invalid URL path: it must be printable UTF-8 after decoding";
-            return (None, with_common_headers(api, reply::text(StatusCode::BAD_REQUEST, text)));
-        }
+    let Some(path) = &decode_path(api, raw) else {
+        let text = "Invalid URL path: it must be printable UTF-8 after decoding";
+        return (None, with_common_headers(api, reply::text(StatusCode::BAD_REQUEST, text)));
     };
     if let Some(clean) = clean_path(raw) {
         let location = if query.is_empty() { clean } else { format!("{clean}?{query}") };
@@ -168,7 +165,19 @@ async fn answer(
     (Some(entry.place), with_common_headers(api, answer.unwrap_or_else(Failure::into_response)))
 }
 
+/// The path without escapes; `None` if it is not printable text.
+fn decode_path<'a>(api: &Api, raw: &'a str) -> Option<Cow<'a, str>> {
+    if raw.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'%') {
+        return Some(Cow::Borrowed(raw));
+    }
+    let path = percent_decode_str(raw).decode_utf8().ok()?;
+    (!path.chars().any(char::is_control) || api.limits.load().unprintable_paths).then_some(path)
+}
+
 fn params(query: &str) -> Result<Params<'_>, Failure> {
+    if query.is_empty() {
+        return Ok(Params::default());
+    }
     let params = Params::parse(query)?;
     tenancy::check_params(&params)?;
     Ok(params)
@@ -211,13 +220,14 @@ fn token(headers: &HeaderMap) -> Option<Secret> {
 /// The client address: the first entry of `X-Forwarded-For`. As in Consul it is trusted, because it only affects the
 /// order of results.
 fn forwarded_for(headers: &HeaderMap) -> Option<IpAddr> {
-    headers.get(FORWARDED_FOR)?.to_str().ok()?.split(',').next()?.trim().parse().ok()
+    let (_, value) = headers.iter().find(|(name, _)| **name == FORWARDED_FOR)?;
+    value.to_str().ok()?.split(',').next()?.trim().parse().ok()
 }
 
 /// The path without repeated slashes and dot segments; `None` if there are none.
 fn clean_path(path: &str) -> Option<String> {
-    let dotted = path.split('/').any(|segment| segment == "." || segment == "..");
-    if !dotted && !path.contains("//") {
+    let may_need_it = path.as_bytes().windows(2).any(|pair| matches!(pair, b"//" | b"/."));
+    if !may_need_it || !(path.contains("//") || path.split('/').any(|segment| segment == "." || segment == "..")) {
         return None;
     }
     let mut kept: Vec<&str> = Vec::new();
@@ -280,5 +290,7 @@ mod tests {
         assert_eq!(clean_path("/v1/./kv/../kv/x/").as_deref(), Some("/v1/kv/x/"));
         assert_eq!(clean_path("/v1/kv/a%2F%2Fb"), None);
         assert_eq!(clean_path("/v1/kv/"), None);
+        assert_eq!(clean_path("/v1/kv/.hidden/..."), None);
+        assert_eq!(clean_path("/v1/kv/a/..").as_deref(), Some("/v1/kv"));
     }
 }

@@ -22,7 +22,7 @@ use crate::registry::{AclRefusal, Refusal};
 /// A complete response.
 pub(super) type Response = http::Response<ResponseBody>;
 
-const JSON: HeaderValue = HeaderValue::from_static("application/json");
+pub(super) const JSON: HeaderValue = HeaderValue::from_static("application/json");
 const PLAIN: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
 const LEFT_OUT: HeaderName = HeaderName::from_static(meta::FILTERED_BY_ACLS);
 const POLICY: HeaderName = HeaderName::from_static(meta::DEFAULT_ACL_POLICY);
@@ -179,8 +179,6 @@ pub(super) fn text(status: StatusCode, text: impl Into<Bytes>) -> Response {
 /// A JSON response from encoded bytes.
 pub(super) fn json_bytes(body: Bytes) -> Response {
     let mut response = Response::new(ResponseBody::Whole(body));
-    // Room for the headers of a read, which would otherwise make the map grow twice.
-    response.headers_mut().reserve(12);
     response.headers_mut().insert(CONTENT_TYPE, JSON);
     response
 }
@@ -215,8 +213,11 @@ pub(super) fn redirect(location: &str) -> Response {
 /// Adds the headers of every response below `/v1/`.
 pub(super) fn with_common_headers(mut response: Response, fallback: Fallback) -> Response {
     let headers = response.headers_mut();
-    headers.insert(VARY, const { HeaderValue::from_static("Accept-Encoding") });
-    headers.insert(POLICY, HeaderValue::from_static(fallback.as_str()));
+    // Most reads have them from `read_headers`.
+    if !headers.iter().any(|(name, value)| *name == POLICY && value == fallback.as_str()) {
+        headers.insert(POLICY, HeaderValue::from_static(fallback.as_str()));
+        headers.insert(VARY, const { HeaderValue::from_static("Accept-Encoding") });
+    }
     response
 }
 

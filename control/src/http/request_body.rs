@@ -33,9 +33,12 @@ pub(super) struct RequestBody {
 impl RequestBody {
     /// The body of a request; `None` if it has none.
     pub(super) fn of(body: Incoming, head: &Parts) -> Option<Self> {
+        if body.is_end_stream() {
+            return None;
+        }
         let length = head.headers.get(CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
         let (is_http1, waits) = (head.version <= Version::HTTP_11, head.headers.contains_key(EXPECT));
-        (!body.is_end_stream()).then_some(Self { body, length, is_http1, waits })
+        Some(Self { body, length, is_http1, waits })
     }
 
     /// The announced length, in bytes.

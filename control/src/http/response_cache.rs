@@ -4,7 +4,7 @@
 //! that wake together need one encoding. The cache is bounded by entries and bytes.
 
 use std::collections::{HashMap, HashSet};
-use std::hash::{BuildHasher as _, BuildHasherDefault, Hash};
+use std::hash::{BuildHasher as _, Hash, RandomState};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -24,14 +24,14 @@ const BYTES_MAX: usize = 4 << 20;
 #[derive(Default)]
 pub(super) struct ResponseCache {
     shards: [Mutex<Shard>; SHARDS],
-    hasher: BuildHasherDefault<XxHash3_64>,
+    hasher: RandomState,
     /// The hashes of the queries of cached reads.
     asked: Mutex<HashSet<u64>>,
 }
 
 #[derive(Default)]
 struct Shard {
-    answers: HashMap<Box<str>, Arc<Entry>, BuildHasherDefault<XxHash3_64>>,
+    answers: HashMap<Box<str>, Arc<Entry>>,
     bytes: usize,
 }
 
@@ -73,7 +73,7 @@ impl ResponseCache {
 
     /// The answer to a query at an age; encodes it if it is not in the cache.
     pub(super) fn get(&self, question: &str, age: AnswerAge, encode: impl FnOnce() -> SharedAnswer) -> SharedAnswer {
-        let shard = &self.shards[self.hasher.hash_one(question) as usize % SHARDS];
+        let shard = &self.shards[XxHash3_64::oneshot(question.as_bytes()) as usize % SHARDS];
         let entry = {
             let mut shard = shard.lock();
             match shard.answers.get(question) {

@@ -2,7 +2,6 @@
 //!
 //! A path that ends in a slash takes the rest as its argument; the longest matching prefix wins.
 
-use std::collections::HashMap;
 use std::sync::LazyLock;
 
 use http::{HeaderValue, Method};
@@ -91,14 +90,17 @@ impl Entry {
     }
 }
 
-static TABLE: LazyLock<HashMap<&'static str, Entry>> = LazyLock::new(|| {
+/// Sorted by path.
+static TABLE: LazyLock<Vec<Entry>> = LazyLock::new(|| {
     let entry = |(place, route): (usize, &'static Route)| {
         let methods: Vec<&str> = route.operations.iter().map(|operation| operation.verb.as_str()).collect();
         let allowed = HeaderValue::try_from(format!("OPTIONS,{}", methods.join(",")));
         let allowed = allowed.expect("names of methods fit into a header");
-        (route.path, Entry { route, allowed, place })
+        Entry { route, allowed, place }
     };
-    all().enumerate().map(entry).collect()
+    let mut entries: Vec<Entry> = all().enumerate().map(entry).collect();
+    entries.sort_unstable_by_key(|entry| entry.route.path);
+    entries
 });
 
 /// All routes.
@@ -113,18 +115,12 @@ pub fn names() -> impl Iterator<Item = &'static str> {
 
 /// Finds the route of a decoded path, and its argument.
 pub(super) fn find(path: &str) -> Option<(&'static Entry, &str)> {
-    if let Some(entry) = TABLE.get(path) {
-        return Some((entry, ""));
-    }
-    // From the right, so that the longest prefix wins.
-    let mut end = path.len();
-    while let Some(slash) = path[..end].rfind('/') {
-        if let Some(entry) = TABLE.get(&path[..=slash]) {
-            return Some((entry, &path[slash + 1..]));
-        }
-        end = slash;
-    }
-    None
+    // The prefixes of a path sort before it, the longest one last.
+    let end = TABLE.partition_point(|entry| entry.route.path <= path);
+    TABLE[..end].iter().rev().find_map(|entry| {
+        let rest = path.strip_prefix(entry.route.path)?;
+        (rest.is_empty() || entry.route.path.ends_with('/')).then_some((entry, rest))
+    })
 }
 
 #[cfg(test)]
@@ -143,6 +139,7 @@ mod tests {
         check("/v1/agent/service/web", Some(("/v1/agent/service/", "web")));
         check("/v1/agent/service/deregister/a/b", Some(("/v1/agent/service/deregister/", "a/b")));
         check("/v1/agent/health/service/name/x", Some(("/v1/agent/health/service/name/", "x")));
+        check("/v1/agent/service/registered", Some(("/v1/agent/service/", "registered")));
         check("/v1/status/leader", Some(("/v1/status/leader", "")));
         check("/v1/status/leader/x", None);
         check("/v1/nope", None);
@@ -159,6 +156,6 @@ mod tests {
 
     #[test]
     fn route_paths_are_unique() {
-        assert_eq!(TABLE.len(), all().count());
+        assert!(TABLE.is_sorted_by(|one, next| one.route.path < next.route.path));
     }
 }

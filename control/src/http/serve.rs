@@ -9,6 +9,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use http::Request;
 use hyper::body::Incoming;
 use hyper::server::conn::{http1, http2};
@@ -313,13 +314,12 @@ where
     let requests = Requests::default();
     let stream = HeaderTimer::new(stream, requests.clone(), HEADER_MAX);
     let service = service_fn(|request| {
-        let (requests, answer) = (&requests, &answer);
-        async move {
-            requests.step();
-            let response = answer(request).await;
+        // Before the first poll: hyper reads again in between, which would start the timer for headers.
+        requests.step();
+        answer(request).map(|response| {
             requests.step();
             Ok::<_, Infallible>(response)
-        }
+        })
     });
     let connection = http1::Builder::new()
         .max_buf_size(header_bytes_max)

@@ -26,10 +26,13 @@ fn check(place: &str, name: &str, kind: &str, given: Option<&str>) -> Result<(),
 
 /// Checks the headers of a request.
 pub(super) fn check_headers(headers: &HeaderMap) -> Result<(), Failure> {
-    SELECTORS.iter().try_for_each(|(name, _, kind)| {
-        // A value that is not text is not the default one.
-        check("header", name, kind, headers.get(*name).map(|value| value.to_str().unwrap_or("?")))
-    })
+    for (given, value) in headers {
+        if let Some((name, _, kind)) = SELECTORS.iter().find(|(name, ..)| *name == given.as_str()) {
+            // A value that is not text is not the default one.
+            check("header", name, kind, Some(value.to_str().unwrap_or("?")))?;
+        }
+    }
+    Ok(())
 }
 
 /// Checks the query string of a request.
@@ -59,5 +62,7 @@ mod tests {
         let error = check_headers(&headers).unwrap_err().to_string();
         assert!(error.contains("Namespaces are a Consul Enterprise feature"), "{error}");
         check_headers(&HeaderMap::new()).unwrap();
+        let repeated = ["default", "west"].map(|value| ("x-consul-partition".parse().unwrap(), value.parse().unwrap()));
+        check_headers(&HeaderMap::from_iter(repeated)).unwrap_err();
     }
 }

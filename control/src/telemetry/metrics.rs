@@ -131,11 +131,11 @@ impl Telemetry {
         let route = &self.routes[route.unwrap_or(other).min(other)];
         let class = usize::from(response.status().as_u16() / 100).clamp(1, CLASSES.len()) - 1;
         route.answers[class].inc();
-        let seconds = started.elapsed().as_secs_f64();
-        route.seconds.observe(seconds);
-        route.timings.record_millis(seconds * 1000.0);
+        let ended = Instant::now();
+        route.seconds.observe(ended.duration_since(started).as_secs_f64());
+        route.timings.record_between(started, ended);
         if let Some(operation) = route.operation.filter(|_| writes) {
-            self.operations[operation].record_millis(seconds * 1000.0);
+            self.operations[operation].record_between(started, ended);
         }
         response
     }

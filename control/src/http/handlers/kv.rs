@@ -55,7 +55,6 @@ async fn get(call: &Call<'_>) -> Result<Response, Failure> {
     bounded(call)?;
     let options = call.read_options()?;
     let pretty = call.pretty();
-    let key: Text = call.rest.into();
     let show = if call.params.has("keys") {
         let separator = call.params.filled("separator").or_else(|| call.params.filled("seperator")).unwrap_or("");
         Some(Show::Keys { separator: separator.into() })
@@ -63,7 +62,7 @@ async fn get(call: &Call<'_>) -> Result<Response, Failure> {
         call.params.has("recurse").then_some(Show::Entries)
     };
     if let Some(show) = show {
-        return read(call, &options, &Tree { prefix: key, show, pretty }).await;
+        return read(call, &options, &Tree { prefix: call.rest.into(), show, pretty }).await;
     }
     let key = call.argument("Missing key name").map(Text::from)?;
     read(call, &options, &One { key, raw: call.params.has("raw"), pretty }).await
@@ -88,6 +87,10 @@ impl BlockingQuery for One {
 
     fn is_absent(&self, registry: &Registry) -> bool {
         registry.kv_get(&self.key).is_none()
+    }
+
+    fn key(&self) -> Option<String> {
+        (!self.raw).then(|| [if self.pretty { "key-pretty\n" } else { "key\n" }, &*self.key].concat())
     }
 
     fn permit(&self, access: &Access) -> Result<(), Denial> {
@@ -225,7 +228,8 @@ async fn put(call: &mut Call<'_>) -> Result<Response, Failure> {
     } else if let Some(text) = call.params.get("acquire") {
         let session = session(text);
         let value = call.body(value_max).await?;
-        let held = call.api.cluster.acquire(key, value[..].into(), flags, session).await?;
+        // Boxed, so that other writes have a small state.
+        let held = Box::pin(call.api.cluster.acquire(key, value[..].into(), flags, session)).await?;
         return Ok(json(&held, call.pretty()));
     } else if let Some(text) = call.params.get("release") {
         KvCondition::Release(session(text))
