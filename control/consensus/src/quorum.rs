@@ -56,7 +56,7 @@ impl QuorumContact {
 
 /// The term in which this node leads other voters, and the time of the last message that a quorum answered.
 pub(crate) fn leads_others(metrics: &Metrics) -> Option<(u64, Option<Instant>)> {
-    let others = metrics.membership_config.voter_ids().any(|id| id != metrics.id);
+    let others = metrics.membership_config.membership().get_joint_config().iter().flatten().any(|id| *id != metrics.id);
     let leads = metrics.state == openraft::ServerState::Leader && others;
     let answered = metrics.last_quorum_acked.as_ref().and_then(|at| Instant::now().checked_sub(at.elapsed()));
     leads.then_some((metrics.current_term, answered))

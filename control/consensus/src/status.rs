@@ -133,6 +133,9 @@ impl Status {
     /// Reads the engine's metrics.
     pub(crate) fn read(metrics: &Metrics) -> Self {
         let members = metrics.membership_config.membership();
+        // The engine's own lists of voters and learners build a set at each call, and every write comes here.
+        let votes = |id: &u64| members.get_joint_config().iter().any(|voters| voters.contains(id));
+        let ids = || members.nodes().map(|(id, _)| *id);
         let peer =
             |id: u64| Peer { id, address: members.get_node(&id).map(|node| node.addr.clone()).unwrap_or_default() };
         let role = match metrics.state {
@@ -160,10 +163,10 @@ impl Status {
             applied: metrics.last_applied.index().unwrap_or(0),
             checkpoint: metrics.snapshot.index().unwrap_or(0),
             purged: metrics.purged.index().unwrap_or(0),
-            voters: members.voter_ids().map(peer).collect(),
+            voters: ids().filter(votes).map(peer).collect(),
             settled: members.get_joint_config().len() == 1
                 && metrics.membership_config.log_id().index() <= metrics.local_committed.index(),
-            learners: members.learner_ids().map(peer).collect(),
+            learners: ids().filter(|id| !votes(id)).map(peer).collect(),
             matched: metrics
                 .replication
                 .iter()

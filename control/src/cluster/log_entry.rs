@@ -28,7 +28,7 @@ pub(super) enum Unreadable {
 
 /// Encodes a batch of commands.
 pub(super) fn encode(batch: &[Command]) -> postcard::Result<Vec<u8>> {
-    postcard::to_extend(batch, entry_beginning(batch, NEWER, FORMAT))
+    postcard::to_io(batch, entry_beginning(batch, NEWER, FORMAT))
 }
 
 /// Decodes a batch of commands. The result depends on the bytes and the release only.

@@ -1,10 +1,11 @@
 //! Finds out from the log whether a write took effect when its response is lost.
 //!
-//! A node appends a random mark to each log entry that it writes or has the leader write. When this node applies an entry
+//! A node appends a unique mark to each log entry that it writes or has the leader write. When this node applies an entry
 //! with such a mark, it knows the outcome. Decoding ignores bytes after the commands, in release 0.3.0 too.
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use callboard_consensus::Committed;
 use parking_lot::Mutex;
@@ -37,9 +38,18 @@ pub(super) enum Effect {
 }
 
 /// The marks whose outcomes are awaited; clones share them.
-#[derive(Clone, Default)]
+#[derive(Clone)]
 pub(super) struct WriteOutcomes {
     awaited: Arc<Mutex<HashMap<Mark, oneshot::Sender<AppliedWrite>>>>,
+    /// Marks count up from a random number, because a random one for each would take a system call.
+    first: u128,
+    count: Arc<AtomicU64>,
+}
+
+impl Default for WriteOutcomes {
+    fn default() -> WriteOutcomes {
+        WriteOutcomes { awaited: Arc::default(), first: uuid::Uuid::new_v4().as_u128(), count: Arc::default() }
+    }
 }
 
 /// A write whose outcome is awaited.
@@ -52,7 +62,7 @@ pub(super) struct PendingWrite {
 impl WriteOutcomes {
     /// Appends a new mark to a log entry.
     pub(super) fn mark(&self, entry: &[u8]) -> (Vec<u8>, PendingWrite) {
-        let mark: Mark = uuid::Uuid::new_v4().into_bytes();
+        let mark: Mark = self.first.wrapping_add(self.count.fetch_add(1, Ordering::Relaxed).into()).to_be_bytes();
         let (applied, outcome) = oneshot::channel();
         self.awaited.lock().insert(mark, applied);
         ([entry, &mark].concat(), PendingWrite { mark, outcomes: self.clone(), outcome })

@@ -71,15 +71,13 @@ impl Registry {
 
     /// Writes a row and updates the lock index.
     fn put_entry(&mut self, entry: KvEntry) {
-        if let Some(known) = self.kv.get(&entry.key)
+        let lock = (!entry.session.is_empty()).then(|| (entry.session.clone(), entry.key.clone()));
+        if let Some(known) = self.kv.insert(entry.key.clone(), Arc::new(entry))
             && !known.session.is_empty()
         {
-            self.locks.remove(&(known.session.clone(), entry.key.clone()));
+            self.locks.remove(&(known.session.clone(), known.key.clone()));
         }
-        if !entry.session.is_empty() {
-            self.locks.insert((entry.session.clone(), entry.key.clone()));
-        }
-        self.kv.insert(entry.key.clone(), Arc::new(entry));
+        self.locks.extend(lock);
     }
 
     /// Releases the lock on a key.
