@@ -50,8 +50,8 @@ pub struct Identity {
     pub serf_port: u16,
     /// The wide-area gossip port, as shown to clients.
     pub serf_wan_port: u16,
-    /// The configured node metadata; a reload can change it.
-    pub node_meta: ArcSwap<Meta>,
+    /// The node's catalog row; a reload can change its metadata.
+    pub row: ArcSwap<Node>,
     /// The settings that `/v1/agent/self` shows in addition.
     pub settings: ArcSwap<serde_json::Value>,
     /// Whether the node runs in development mode, in memory.
@@ -68,11 +68,7 @@ impl Identity {
     /// The node's catalog row.
     #[must_use]
     pub fn node(&self) -> Node {
-        let row = node_row(&self.node_name, &self.node_id, self.advertise, self.advertise_wan);
-        let meta = self.node_meta.load();
-        let meta = meta.iter().map(|(key, value)| (key.clone(), value.clone()));
-        let own = row.meta.iter().map(|(key, value)| (key.clone(), value.clone()));
-        Node { meta: meta.chain(own).collect(), ..row }
+        Node::clone(&self.row.load())
     }
 
     /// The registration that a server writes when it becomes leader.
@@ -114,6 +110,13 @@ pub fn node_row(name: &NodeName, id: &str, address: IpAddr, address_wan: IpAddr)
         created: Index::ZERO,
         modified: Index::ZERO,
     }
+}
+
+/// Adds the configured metadata to the row of a member, whose own keys win.
+#[must_use]
+pub fn with_meta(row: Node, configured: &Meta) -> Node {
+    let meta = configured.iter().chain(row.meta.iter()).map(|(key, value)| (key.clone(), value.clone())).collect();
+    Node { meta, ..row }
 }
 
 /// The instance under which a server is registered.

@@ -198,6 +198,18 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_journal_is_not_rewritten_while_most_of_it_is_current() {
+        let dir = tempfile::tempdir().unwrap();
+        let many: Vec<Record> = (0..20_000).map(put).collect();
+        write(dir.path(), &[&many, &[put(0)], &[put(0)]]).await;
+        let lines = || fs::read_to_string(dir.path().join(JOURNAL)).unwrap().matches('\n').count();
+        assert_eq!(lines(), 20_002);
+        let removals: Vec<Record> = (1..20_000).map(|number| Record::Entry(key(number), None)).collect();
+        write(dir.path(), &[&removals, &[put(1)]]).await;
+        assert_eq!((lines(), read(dir.path())), (2, (vec![key(0), key(1)], 0, false)));
+    }
+
+    #[tokio::test]
     async fn a_cut_line_is_replaced_and_a_damaged_one_costs_one_entry() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join(JOURNAL);

@@ -9,7 +9,7 @@ use std::sync::mpsc;
 use tokio::sync::oneshot;
 use tracing::warn;
 
-use super::record::{Contents, Record};
+use super::record::{Record, current_lines};
 use crate::private_files;
 
 /// The file is compacted when it has grown by this factor, and to at least this many bytes.
@@ -114,12 +114,25 @@ impl Writer {
 
     /// Line by line: the allocator would keep the memory of a buffer for the whole file.
     fn compact(&mut self) -> io::Result<()> {
-        let contents = Contents::read(BufReader::new(File::open(&self.path)?))?;
-        if contents.damaged > 0 {
+        let file = File::open(&self.path)?;
+        let Some(current) = current_lines(BufReader::new(&file))? else {
             return Err(io::Error::other("the journal is damaged; the next start repairs it"));
+        };
+        let length = current.iter().map(|place| place.end - place.start).sum();
+        if length > self.length / 2 {
+            // The state itself has grown.
+            return Ok(());
         }
         self.file = None;
-        self.length = private_files::replace_with(&self.path, |to| contents.write(to))?;
+        private_files::replace_with(&self.path, |to| {
+            let mut line = Vec::new();
+            current.into_iter().try_for_each(|place| {
+                line.resize((place.end - place.start) as usize, 0);
+                file.read_exact_at(&mut line, place.start)?;
+                to.write_all(&line)
+            })
+        })?;
+        self.length = length;
         Ok(())
     }
 }

@@ -5,7 +5,9 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, BufRead, Write};
+use std::ops::Range;
 
+use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Serialize};
 use twox_hash::XxHash3_64;
 
@@ -30,15 +32,45 @@ impl Record {
         lines.extend_from_slice(&json);
         lines.push(b'\n');
     }
+}
 
-    fn parse(line: &[u8]) -> Option<Record> {
-        let (sum, json) = line.strip_suffix(b"\n")?.split_at_checked(17)?;
-        (sum == checksum(json).as_bytes()).then(|| serde_json::from_slice(json).ok())?
-    }
+/// Reads a line as a [`Record`] or its [`Subject`]; `None` if it is damaged.
+fn parse<T: DeserializeOwned>(line: &[u8]) -> Option<T> {
+    let (sum, json) = line.strip_suffix(b"\n")?.split_at_checked(17)?;
+    (sum == checksum(json).as_bytes()).then(|| serde_json::from_slice(json).ok())?
 }
 
 fn checksum(json: &[u8]) -> String {
     format!("{:016x} ", XxHash3_64::oneshot(json))
+}
+
+/// A [`Record`] without its content.
+#[derive(Deserialize)]
+enum Subject {
+    Entry(Key, Option<IgnoredAny>),
+    Begin(AttemptId, IgnoredAny),
+    End(AttemptId),
+}
+
+/// Finds the lines that no later one replaces, and returns their bytes' positions in order; `None` if a line is damaged.
+pub(super) fn current_lines(mut lines: impl BufRead) -> io::Result<Option<Vec<Range<u64>>>> {
+    let (mut entries, mut attempts) = (BTreeMap::new(), BTreeMap::new());
+    let (mut line, mut start) = (Vec::new(), 0);
+    while lines.read_until(b'\n', &mut line)? > 0 && line.ends_with(b"\n") {
+        let place = start..start + line.len() as u64;
+        start = place.end;
+        match parse(&line) {
+            Some(Subject::Entry(key, Some(_))) => entries.insert(key, place),
+            Some(Subject::Entry(key, None)) => entries.remove(&key),
+            Some(Subject::Begin(id, _)) => attempts.insert(id, place),
+            Some(Subject::End(id)) => attempts.remove(&id),
+            None => return Ok(None),
+        };
+        line.clear();
+    }
+    let mut places: Vec<_> = entries.into_values().chain(attempts.into_values()).collect();
+    places.sort_unstable_by_key(|place| place.start);
+    Ok(Some(places))
 }
 
 /// What records lead to.
@@ -57,7 +89,7 @@ impl Contents {
         let mut contents = Contents::default();
         let mut line = Vec::new();
         while lines.read_until(b'\n', &mut line)? > 0 && line.ends_with(b"\n") {
-            match Record::parse(&line) {
+            match parse(&line) {
                 Some(Record::Entry(key, Some(entry))) => drop(contents.entries.insert(key, entry)),
                 Some(Record::Entry(key, None)) => drop(contents.entries.remove(&key)),
                 Some(Record::Begin(id, attempt)) => drop(contents.attempts.insert(id, attempt)),

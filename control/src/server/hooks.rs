@@ -12,7 +12,7 @@ use crate::cluster::Cluster;
 use crate::config::Config;
 use crate::config_services::ConfigServices;
 use crate::http::HttpLimits;
-use crate::identity::Identity;
+use crate::identity::{Identity, node_row, with_meta};
 use crate::registry::{Command, NodeUpdate, Registration};
 use crate::reload::Reloader;
 use crate::settings;
@@ -41,10 +41,12 @@ pub(super) fn reload_identity(reloader: &mut Reloader, identity: Arc<Identity>, 
         let (identity, cluster) = (identity.clone(), cluster.clone());
         Box::pin(async move {
             identity.settings.store(Arc::new(settings::shown(&config)));
-            if **identity.node_meta.load() == config.node_meta {
+            let row = node_row(&identity.node_name, &identity.node_id, identity.advertise, identity.advertise_wan);
+            let row = with_meta(row, &config.node_meta);
+            if row == identity.node() {
                 return Ok(());
             }
-            identity.node_meta.store(Arc::new(config.node_meta.clone()));
+            identity.row.store(Arc::new(row));
             let registration = Registration {
                 node: identity.node(),
                 node_update: NodeUpdate::Put,

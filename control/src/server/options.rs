@@ -19,7 +19,7 @@ use crate::config::{Config, TlsInterface};
 use crate::connect::AuthorityOptions;
 use crate::dns::{DnsOptions, RecursorStrategy};
 use crate::error::Error;
-use crate::identity::Identity;
+use crate::identity::{Identity, node_row, with_meta};
 use crate::settings;
 use crate::tls::{Purpose, Tls, TlsError, TlsSettings, TlsVersion};
 
@@ -32,6 +32,7 @@ pub(super) fn identity(
     let local = cluster.local_member();
     let port = |address: Option<SocketAddr>| address.map_or(-1, |address| i32::from(address.port()));
     let net = &config.net;
+    let row = node_row(&config.node_name, local.node_id.as_str(), net.advertise, net.advertise_wan);
     Identity {
         node_name: config.node_name.clone(),
         node_id: Text::from(local.node_id.as_str()),
@@ -47,7 +48,7 @@ pub(super) fn identity(
         server_port: local.rpc.port(),
         serf_port: local.gossip.port(),
         serf_wan_port: net.serf_wan_port,
-        node_meta: ArcSwap::from_pointee(config.node_meta.clone()),
+        row: ArcSwap::from_pointee(with_meta(row, &config.node_meta)),
         settings: ArcSwap::from_pointee(settings::shown(config)),
         dev: config.dev,
         console: config.console,
