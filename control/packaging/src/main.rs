@@ -123,6 +123,12 @@ fn build(target: &str) -> Result<PathBuf> {
     command.args(["--package", "callboard-control", "--package", "callboard-sidecar"]);
     // With an explicit target, the flags do not apply to build scripts and procedural macros, which must be dynamic.
     command.args(["--target", target]).env("RUSTFLAGS", flags(target));
+    // Cargo has set these for this program. Build scripts read them, so they would make other builds compile everything again.
+    for (name, _) in std::env::vars_os() {
+        if name.to_str().is_some_and(|name| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_")) {
+            command.env_remove(name);
+        }
+    }
     let status = command.status().context("starting cargo")?;
     ensure!(status.success(), "cargo build ended with {status}");
     Ok(PathBuf::from(std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into())).join(target).join("dist"))
