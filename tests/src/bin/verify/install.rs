@@ -84,7 +84,27 @@ pub(crate) fn everything() -> Outcome {
 
 /// Returns the path of cargo-deny, which checks licences and advisories.
 pub(crate) fn cargo_deny() -> Result<PathBuf, String> {
-    tool("cargo-deny", "0.20.2", &["--debug"])
+    match from_conda_forge("cargo-deny", "0.19.0") {
+        Some(program) => Ok(program),
+        None => tool("cargo-deny", "0.20.2", &["--debug"]),
+    }
+}
+
+/// Returns the path of a tool that conda-forge has built already, if micromamba is there and gets it.
+#[expect(clippy::print_stderr, reason = "the longer way must be visible in the output")]
+fn from_conda_forge(name: &str, version: &str) -> Option<PathBuf> {
+    if in_path(name) || !in_path("micromamba") {
+        return None;
+    }
+    let folder = cache("conda").ok()?.join(name);
+    let program = folder.join("bin").join(name);
+    if !program.is_file() {
+        let mut install = Command::new("micromamba");
+        install.args(["create", "--quiet", "--yes", "--override-channels", "--channel", "conda-forge", "--prefix"]);
+        install.arg(folder).arg(format!("{name}={version}"));
+        done(install).inspect_err(|problem| eprintln!("{name} is not available from conda-forge: {problem}")).ok()?;
+    }
+    Some(program)
 }
 
 /// Returns the path of cargo-hack, which checks each feature of a package alone.
