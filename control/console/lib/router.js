@@ -111,8 +111,11 @@ export function go(href, { replace = false } = {}) {
   if (before.path !== place.peek().path) scrollTo(0, 0);
 }
 
-/** Browsers limit how often a page may change its URL, and a reader may type quickly. */
-const WRITE_AFTER = 200;
+/**
+ * The pause in typing after which the URL follows, in milliseconds. Browsers limit how often it may change, and load the page's
+ * icon again each time.
+ */
+const WRITE_AFTER = 600;
 let writing = 0;
 
 function writeQuery() {
@@ -146,6 +149,8 @@ export function useQuery(name, initial = "") {
 
 /** Follows the browser's history, and clicks on links to views. */
 export function start() {
+  // The address bar is about to be read.
+  addEventListener("blur", () => writing && writeQuery());
   addEventListener("popstate", () => {
     clearTimeout(writing);
     writing = 0;
