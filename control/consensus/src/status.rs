@@ -120,6 +120,13 @@ impl Status {
         self.last_log.max(self.applied)
     }
 
+    /// Whether this node decides alone. A leader that has removed itself still leads for a moment, and may see one voter that
+    /// is another node.
+    #[must_use]
+    pub fn is_only_voter(&self) -> bool {
+        matches!(&self.voters[..], [voter] if voter.id == self.node_id)
+    }
+
     /// The part about the leader.
     pub(crate) fn leadership(&self) -> Leadership {
         Leadership { term: self.term, role: self.role, leader: self.leader.clone() }
@@ -176,6 +183,20 @@ impl Status {
             ready: stopped.is_none() && role == Role::Leader && own_term,
             checkpoint_failure: None,
             fatal,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_only_voter_may_be_another_node() {
+        for (ids, expected) in [(&[1][..], true), (&[2], false), (&[1, 2], false), (&[], false)] {
+            let voters = ids.iter().map(|&id| Peer { id, address: String::new() }).collect();
+            let status = Status { node_id: 1, role: Role::Leader, ready: true, voters, ..Status::default() };
+            assert_eq!(status.is_only_voter(), expected, "{ids:?}");
         }
     }
 }

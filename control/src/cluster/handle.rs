@@ -150,9 +150,9 @@ impl Cluster {
     }
 
     /// No other node can replace the only voter as leader, so its state is always current once it is ready.
-    fn is_sole_leader(&self) -> bool {
+    pub(super) fn is_sole_leader(&self) -> bool {
         let status = self.status.borrow();
-        status.ready && status.voters.len() == 1
+        status.ready && status.is_only_voter()
     }
 
     /// The newest state on this node, without contacting the leader.

@@ -156,8 +156,7 @@ impl Forwarder {
     /// as a quorum answers.
     pub(super) fn last_contact(&self) -> (bool, Duration) {
         let status = self.status.borrow();
-        let alone = status.voters.len() <= 1;
-        if status.role == Role::Leader && alone {
+        if status.role == Role::Leader && status.is_only_voter() {
             return (status.ready, Duration::ZERO);
         }
         if let Some(silence) = self.raft.quorum_silence() {
