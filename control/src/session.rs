@@ -57,12 +57,9 @@ impl Sessions {
     /// Renews a session; `None` if it is unknown, has expired or is about to.
     ///
     /// # Errors
-    /// If another node leads and cannot be reached.
+    /// If no leader can be reached, or it has lost its quorum.
     pub async fn renew(&self, id: &Text) -> Result<Option<Arc<SessionRow>>, Error> {
         let cluster = &self.shared.cluster;
-        if cluster.is_leader() {
-            return Ok(self.renew_local(id));
-        }
         if !cluster.renew_session(id).await? {
             return Ok(None);
         }

@@ -54,7 +54,9 @@ pub(crate) fn converse(command: &mut Command, mut answer: impl FnMut(&[&str]) ->
             println!("{figure}");
         } else if let Some(reply) = answer(&line.split(' ').collect::<Vec<_>>()) {
             // In one piece, because the script takes what has arrived for a line.
-            input.write_all(format!("{reply}\n").as_bytes()).unwrap_or_else(|error| panic!("{error}: {}", process.stderr()));
+            input
+                .write_all(format!("{reply}\n").as_bytes())
+                .unwrap_or_else(|error| panic!("{error}: {}", process.stderr()));
         }
     }
     let status = process.wait(SCRIPT_MAX);

@@ -120,7 +120,16 @@ impl Cluster {
         let memory = || self.leader_memory().ok_or_else(|| RequestError::Retry("this node is starting".to_owned()));
         let mut log_index = 0;
         let result = match request {
-            LeaderRequest::RenewSession { id } => LeaderResult::Confirmed(memory()?.renew_session(&id)),
+            LeaderRequest::RenewSession { id } => {
+                let exists = memory()?.renew_session(&id);
+                // The holder of a lock relies on the answer. A later leader starts the TTL again, but one that has replaced
+                // this node already would not know of the renewal.
+                if !self.is_sole_leader() {
+                    let confirmed = self.forwarder.raft.read_barrier(ReadGuarantee::Lease.into()).await;
+                    confirmed.map_err(|error| RequestError::Retry(error.to_string()))?;
+                }
+                LeaderResult::Confirmed(exists)
+            }
             LeaderRequest::Heartbeat { node, id } => LeaderResult::Heartbeat(memory()?.heartbeat(&node, &id, None)),
             LeaderRequest::PresentHeartbeat { node, id, presence } => {
                 LeaderResult::Heartbeat(memory()?.heartbeat(&node, &id, Some(presence)))
