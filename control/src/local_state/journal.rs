@@ -12,7 +12,7 @@ use tracing::warn;
 use super::record::{Record, current_lines};
 use crate::private_files;
 
-/// The file is compacted when it has grown by this factor, and to at least this many bytes.
+/// The file is examined when it has grown by this factor, and to at least this many bytes. It is compacted if that halves it.
 const GROWTH: u64 = 4;
 const COMPACT_MIN: u64 = 1 << 20;
 /// Written ahead of the lines: a sync within them need not wait for the journal of the file system.
