@@ -59,7 +59,8 @@ fn a_snapshot_is_saved_inspected_and_restored() {
     check(&node, "kv get a", "then");
     let mut bytes = std::fs::read(&file).expect("the file exists");
     let middle = bytes.len() / 2;
-    bytes[middle] ^= 1;
+    // More than one byte: a single one may only change from which run of zeros the padding is copied.
+    bytes[middle..][..32].iter_mut().for_each(|byte| *byte ^= 0x55);
     std::fs::write(&file, bytes).expect("the file can be written");
     check_error(&node, &format!("snapshot restore {file}"), 1, "Error verifying snapshot file");
 }

@@ -32,7 +32,8 @@ fn a_restore_replaces_the_data_and_ends_all_blocking_queries() {
         node.until_waiters(2);
         let mut damaged = saved.body.clone();
         let middle = damaged.len() / 2;
-        damaged[middle] ^= 0x55;
+        // More than one byte: a single one may only change from which run of zeros the padding is copied.
+        damaged[middle..][..32].iter_mut().for_each(|byte| *byte ^= 0x55);
         for broken in [&damaged[..], &saved.body[..middle], b"junk"] {
             let refused = http.request("PUT", "/v1/snapshot", broken).expect("the node responds");
             assert_eq!(refused.status, 500, "{}", refused.text());
