@@ -13,7 +13,7 @@
 //! not malice: the transport authenticates the sender.
 
 use std::hash::Hasher;
-use std::io::{self, Read, Write};
+use std::io::{self, BufWriter, IntoInnerError, Read, Write};
 
 use twox_hash::XxHash3_64;
 
@@ -69,7 +69,10 @@ pub(crate) fn write(
     to.write_all(&VERSION.to_le_bytes())?;
     to.write_all(&meta_len.to_le_bytes())?;
     to.write_all(&meta)?;
-    state(&mut to)?;
+    // A machine writes many short pieces, and the checksum has a cost for each.
+    let mut buffered = BufWriter::with_capacity(COPY_LEN, &mut to);
+    state(&mut buffered)?;
+    buffered.into_inner().map_err(IntoInnerError::into_error)?;
     let sum = to.hash.finish();
     to.write_all(&sum.to_le_bytes())?;
     to.flush()?;
