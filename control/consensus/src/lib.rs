@@ -16,6 +16,7 @@
 //! | [`offline`] | converts or truncates the log of a stopped node |
 //! | `abstention` | when a restarted or damaged node must not vote |
 //! | `timers` | heartbeats and election timeouts, only while they are needed |
+//! | `inline`, `runtime` | runs the engine's tasks on the thread of a lone proposal |
 //! | `recover` | new members for a cluster that lost its majority |
 //! | `observer` | a node that keeps no log |
 //! | `published_status` | what others read of the status |
@@ -34,6 +35,7 @@ mod codec;
 mod data_dir;
 mod error;
 pub mod folder;
+mod inline;
 mod log;
 pub mod machine;
 mod maintenance;
@@ -46,6 +48,7 @@ mod published_status;
 mod quorum;
 pub mod raft;
 mod recover;
+mod runtime;
 mod start;
 mod state;
 mod status;
@@ -56,6 +59,7 @@ mod types;
 pub use checkpoint_transfer::{CheckpointReader, CheckpointReceiver};
 pub use data_dir::OUTDATED;
 pub use error::Error;
+pub use inline::run_inline;
 pub use machine::{Committed, Machine};
 pub use options::{Bootstrap, Options};
 pub use raft::{Barrier, Proposed, Raft};

@@ -20,6 +20,7 @@ use crate::checkpoint::CheckpointStore;
 use crate::data_dir::DataDir;
 use crate::error::Error;
 use crate::folder::{Folder, SystemFolder, unblock};
+use crate::inline;
 use crate::log::cache::Limit;
 use crate::log::{Inspected, LogStore, Loss};
 use crate::machine::Machine;
@@ -137,7 +138,7 @@ pub(crate) async fn run(
                 gone,
             };
             let timers = tokio::spawn(timers::run(engine.clone(), Arc::clone(&options), quiet.clone()));
-            tokio::spawn(async move {
+            inline::spawn_observer(async move {
                 maintenance.run().await;
                 // Its handle would keep the engine running.
                 timers.abort();

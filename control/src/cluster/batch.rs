@@ -1,10 +1,12 @@
 //! Combines commands that arrive together into one log entry.
 //!
 //! A few entries are in flight at once; while they are written to disk, the next batch collects. A single writer
-//! therefore waits for one disk write, and many concurrent writers share one.
+//! therefore waits for one disk write, and many concurrent writers share one. At a single server, the writes of a lone
+//! writer are carried out on this task's thread.
 
-use futures_util::StreamExt as _;
+use callboard_consensus::run_inline;
 use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt as _, StreamExt as _};
 use tokio::sync::{mpsc, oneshot};
 
 use super::error::Error;
@@ -19,6 +21,10 @@ const BATCH_MAX: usize = 512;
 const ENTRY_MAX: usize = 2 << 20;
 /// The most entries in flight.
 const IN_FLIGHT_MAX: usize = 4;
+/// The same at a single server: one entry is written while the next waits. More would only be smaller.
+const IN_FLIGHT_ALONE_MAX: usize = 2;
+/// After this many commands in a row that came alone, there is taken to be one writer.
+const LONE_AFTER: u32 = 8;
 /// The most commands that wait for a batch; further senders wait for room.
 pub(super) const QUEUE_MAX: usize = 4096;
 
@@ -34,13 +40,14 @@ pub(super) struct Proposal {
 pub(super) async fn run(forwarder: Forwarder, mut queue: mpsc::Receiver<Proposal>) {
     // In this task: a task for each entry would wake another thread.
     let mut in_flight = FuturesUnordered::new();
-    let mut is_busy = false;
+    let (mut is_busy, mut came_alone) = (false, 0_u32);
     loop {
+        let in_flight_max = if forwarder.is_alone() { IN_FLIGHT_ALONE_MAX } else { IN_FLIGHT_MAX };
         let mut collected = Vec::new();
         tokio::select! {
             biased;
             Some(()) = in_flight.next() => continue,
-            count = queue.recv_many(&mut collected, BATCH_MAX), if in_flight.len() < IN_FLIGHT_MAX => if count == 0 {
+            count = queue.recv_many(&mut collected, BATCH_MAX), if in_flight.len() < in_flight_max => if count == 0 {
                 return in_flight.collect().await;
             }
         }
@@ -51,7 +58,12 @@ pub(super) async fn run(forwarder: Forwarder, mut queue: mpsc::Receiver<Proposal
             collected.extend(std::iter::from_fn(|| queue.try_recv().ok()).take(room));
         }
         is_busy = collected.len() > 1;
+        came_alone = if is_busy || !in_flight.is_empty() { 0 } else { came_alone.saturating_add(1) };
         in_flight.push(process_by_token(&forwarder, collected));
+        if came_alone > LONE_AFTER && forwarder.is_alone() {
+            // An entry that is not done by then stays in flight.
+            run_inline(|| in_flight.next().now_or_never().is_some());
+        }
     }
 }
 

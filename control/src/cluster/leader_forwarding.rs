@@ -144,6 +144,12 @@ impl Forwarder {
         address.map_or(Leader::Unknown, |address| Leader::Remote(RemoteLeader { address, term: now.term }))
     }
 
+    /// Whether this node is the only member of the log.
+    pub(super) fn is_alone(&self) -> bool {
+        let status = self.status.borrow();
+        status.is_only_voter() && status.learners.is_empty()
+    }
+
     /// The leader, if it is another node.
     pub(super) fn remote_leader(&self) -> Option<RemoteLeader> {
         match self.leader() {

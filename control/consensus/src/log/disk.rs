@@ -3,14 +3,20 @@
 //! It takes the queued appends, up to a limit, writes them as one record with one sync, and then reports them durable, in
 //! order. The first write error is final: every later write gets the same error, because a disk that failed once may have
 //! dropped earlier writes. Used by `store` only.
+//!
+//! Within [`crate::run_inline`], an append to a fast disk is written by the calling worker of the runtime. That worker may
+//! be the only one that is awake, so the thread watches such writes, and wakes another worker when one takes long.
 
 use std::io;
 use std::ops::{ControlFlow, Range};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
+use std::task::{Context, Poll, Wake, Waker};
+use std::thread::{self, Thread};
 use std::time::Duration;
 
 use openraft::storage::IOFlushed;
 use parking_lot::Mutex;
+use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 use tracing::error;
@@ -19,12 +25,17 @@ use super::cache::{LogCache, weight};
 use super::files::Files;
 use super::index::{Index, View};
 use crate::folder::{Folder, unblock};
+use crate::inline::is_inline;
 use crate::types::{Entry, LogId, Types, Vote};
 
 /// The maximum number of queued commands; further writers wait.
 const QUEUE_MAX: usize = 1024;
 /// The approximate number of bytes in one record, so that no sync takes long.
 const GROUP_BYTES_MAX: usize = 1 << 20;
+/// An append is written inline only if writes have lately taken less than this.
+const INLINE_WRITE_MAX: Duration = Duration::from_millis(2);
+/// How often the thread looks at inline writes, and how long it waits for one.
+const WATCH: Duration = Duration::from_millis(10);
 
 /// Receives the result when a command is durable.
 pub(super) type Done = oneshot::Sender<io::Result<()>>;
@@ -55,6 +66,8 @@ pub(super) struct Disk {
     index: Arc<Mutex<Index>>,
     queue: mpsc::Sender<Write>,
     writing: WritingSince,
+    /// Shared with the thread; `None` if appends are never written inline.
+    writer: Option<Weak<Mutex<Writer>>>,
 }
 
 /// When the present write began; `None` between writes.
@@ -65,12 +78,26 @@ impl Disk {
     pub(super) fn run(files: Files, cache: Arc<Mutex<LogCache>>) -> io::Result<Self> {
         let (queue, commands) = mpsc::channel(QUEUE_MAX);
         let (folder, index) = (Arc::clone(&files.folder), Arc::clone(&files.index));
-        let disk = Self { folder, salt: files.manifest.salt, index, queue, writing: WritingSince::default() };
-        let writer = Writer { files, cache, commands, next: None, failure: None, writing: Arc::clone(&disk.writing) };
-        match disk.folder.latency() {
-            None => drop(std::thread::Builder::new().name("callboard-log".into()).spawn(move || writer.run())?),
-            Some(_) => drop(tokio::spawn(writer.run_as_task())),
+        let (salt, writing) = (files.manifest.salt, WritingSince::default());
+        let mut disk = Self { folder, salt, index, queue, writing: Arc::clone(&writing), writer: None };
+        let writer = Writer {
+            files,
+            cache,
+            commands,
+            next: None,
+            failure: None,
+            writing,
+            usual_time: Duration::ZERO,
+            watch: Watch::Off,
+        };
+        if disk.folder.latency().is_some() {
+            drop(tokio::spawn(writer.run_as_task()));
+            return Ok(disk);
         }
+        let writer = Arc::new(Mutex::new(writer));
+        let runtime = Handle::try_current().ok().filter(|runtime| runtime.metrics().num_workers() > 1);
+        disk.writer = runtime.is_some().then(|| Arc::downgrade(&writer));
+        thread::Builder::new().name("callboard-log".into()).spawn(move || run(&writer, runtime.as_ref()))?;
         Ok(disk)
     }
 
@@ -82,6 +109,20 @@ impl Disk {
     /// Queues a write, waiting while the queue is full.
     pub(super) async fn write(&self, write: Write) -> io::Result<()> {
         self.queue.send(write).await.map_err(|_| closed())
+    }
+
+    /// As [`Self::write`] for an append, which may be written inline.
+    pub(super) async fn append(&self, append: Write) -> io::Result<()> {
+        if is_inline()
+            && let Some(writer) = self.writer.as_ref().and_then(Weak::upgrade)
+            && let Some(mut writer) = writer.try_lock()
+            && writer.begin_inline()
+        {
+            // Only closing ends the thread.
+            let _ = writer.execute_timed(append);
+            return Ok(());
+        }
+        self.write(append).await
     }
 
     /// Queues a write and waits until it is durable.
@@ -111,19 +152,80 @@ struct Writer {
     next: Option<Write>,
     failure: Option<io::Error>,
     writing: WritingSince,
+    /// A moving average of the time of writes.
+    usual_time: Duration,
+    watch: Watch,
 }
 
-impl Writer {
-    fn run(mut self) {
-        while let Some(write) = self.next.take().or_else(|| self.commands.blocking_recv()) {
-            *self.writing.lock() = Some(Instant::now());
-            if self.execute(write).is_break() {
+/// Whether the thread watches inline writes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Watch {
+    /// It sleeps until the next command.
+    Off,
+    /// It is to begin with the next command.
+    Wanted,
+    /// It looks again within [`WATCH`], and goes on only if it is wanted by then.
+    On { is_wanted: bool },
+}
+
+/// The thread.
+fn run(writer: &Mutex<Writer>, runtime: Option<&Handle>) {
+    let waker = Waker::from(Arc::new(Unpark(thread::current())));
+    loop {
+        let Some(mut writer) = writer.try_lock_for(WATCH) else {
+            // Any new task wakes a worker, which then serves the sockets and timers.
+            drop(runtime.map(|runtime| runtime.spawn(async {})));
+            continue;
+        };
+        while let Poll::Ready(write) = writer.poll_next(&waker) {
+            if write.is_none_or(|write| writer.execute_timed(write).is_break()) {
+                writer.commands.close();
                 return;
             }
         }
+        let watches = matches!(writer.watch, Watch::Wanted | Watch::On { is_wanted: true });
+        writer.watch = if watches { Watch::On { is_wanted: false } } else { Watch::Off };
+        drop(writer);
+        if watches { thread::park_timeout(WATCH) } else { thread::park() }
+    }
+}
+
+struct Unpark(Thread);
+
+impl Wake for Unpark {
+    fn wake(self: Arc<Self>) {
+        self.0.unpark();
+    }
+}
+
+impl Writer {
+    fn poll_next(&mut self, waker: &Waker) -> Poll<Option<Write>> {
+        match self.next.take() {
+            Some(write) => Poll::Ready(Some(write)),
+            None => self.commands.poll_recv(&mut Context::from_waker(waker)),
+        }
     }
 
-    /// The same for a folder that does not block.
+    /// Returns whether an append may be written inline now. If only the watch is missing, the next one may.
+    fn begin_inline(&mut self) -> bool {
+        let is_idle = self.next.is_none() && self.commands.is_empty() && !self.commands.is_closed();
+        if !is_idle || self.usual_time > INLINE_WRITE_MAX {
+            return false;
+        }
+        let is_watched = matches!(self.watch, Watch::On { .. });
+        self.watch = if is_watched { Watch::On { is_wanted: true } } else { Watch::Wanted };
+        is_watched
+    }
+
+    fn execute_timed(&mut self, write: Write) -> ControlFlow<()> {
+        let begun = Instant::now();
+        *self.writing.lock() = Some(begun);
+        let flow = self.execute(write);
+        self.usual_time = (self.usual_time * 7 + begun.elapsed()) / 8;
+        flow
+    }
+
+    /// What the thread does, for a folder that does not block.
     async fn run_as_task(mut self) {
         loop {
             let next = if self.next.is_some() { self.next.take() } else { self.commands.recv().await };

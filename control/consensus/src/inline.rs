@@ -1,0 +1,283 @@
+//! Runs the engine's tasks on the thread of a proposal.
+//!
+//! A proposal passes four tasks and the log thread. For a client that sends one write after the other, waking their threads
+//! costs more than the work. Within [`run_inline`], a task from [`spawn`] that is woken is polled right there; at any other
+//! time it is an ordinary task of the runtime.
+
+use std::cell::RefCell;
+use std::collections::VecDeque;
+use std::future::poll_fn;
+use std::panic::{AssertUnwindSafe, resume_unwind};
+use std::sync::Arc;
+use std::task::{Context, Poll, Wake, Waker};
+
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
+use futures_util::task::AtomicWaker;
+use parking_lot::Mutex;
+use tokio::sync::oneshot;
+use tokio::task::JoinHandle;
+
+/// The most polls of tasks within one [`run_inline`]. A proposal needs about ten.
+const POLLS_MAX: usize = 64;
+
+thread_local! {
+    /// The tasks that were woken within [`run_inline`]; `None` outside of it.
+    static WOKEN: RefCell<Option<VecDeque<Arc<Task>>>> = const { RefCell::new(None) };
+}
+
+/// Calls `is_done` and runs on this thread what that wakes, in turn, until it returns true or wakes nothing. This may block
+/// the thread for a write to the log.
+pub fn run_inline(mut is_done: impl FnMut() -> bool) {
+    let mut scope = Scope::enter();
+    loop {
+        let is_done = is_done();
+        if !scope.run_woken() || is_done {
+            return;
+        }
+    }
+}
+
+/// Whether this thread is within [`run_inline`].
+pub(crate) fn is_inline() -> bool {
+    WOKEN.with_borrow(Option::is_some)
+}
+
+/// As [`tokio::spawn`], for a task that may also run inline.
+pub(crate) fn spawn<F: Future<Output: Send> + Send + 'static>(future: F) -> JoinHandle<F::Output> {
+    spawn_task(future, false)
+}
+
+/// As [`spawn`], for a task that only looks at what the others have done. Inline it runs after them, and so once.
+pub(crate) fn spawn_observer<F: Future<Output: Send> + Send + 'static>(future: F) -> JoinHandle<F::Output> {
+    spawn_task(future, true)
+}
+
+fn spawn_task<F: Future<Output: Send> + Send + 'static>(future: F, is_observer: bool) -> JoinHandle<F::Output> {
+    let (send, result) = oneshot::channel();
+    // A panic belongs to the task, on whichever thread it runs. The receiver is gone only if the task was aborted.
+    let future = AssertUnwindSafe(future).catch_unwind().map(|result| drop(send.send(result))).boxed();
+    let owner =
+        Owner(Arc::new(Task { state: Mutex::new(State::Waiting(future)), owner: AtomicWaker::new(), is_observer }));
+    tokio::spawn(async move {
+        poll_fn(|context| {
+            owner.0.owner.register(context.waker());
+            owner.0.poll()
+        })
+        .await;
+        let result = result.await.expect("a finished task has sent its result");
+        result.unwrap_or_else(|panic| resume_unwind(panic))
+    })
+}
+
+struct Task {
+    state: Mutex<State>,
+    /// Wakes the task of the runtime.
+    owner: AtomicWaker,
+    is_observer: bool,
+}
+
+enum State {
+    Waiting(BoxFuture<'static, ()>),
+    /// A thread has the future. `missed` tells it that another one wanted to poll it.
+    Running {
+        missed: bool,
+    },
+    Done,
+}
+
+impl Task {
+    /// Polls the future, unless another thread does.
+    fn poll(self: &Arc<Self>) -> Poll<()> {
+        let mut future = {
+            let mut state = self.state.lock();
+            match std::mem::replace(&mut *state, State::Running { missed: false }) {
+                State::Waiting(future) => future,
+                State::Running { .. } => {
+                    *state = State::Running { missed: true };
+                    return Poll::Pending;
+                }
+                State::Done => {
+                    *state = State::Done;
+                    return Poll::Ready(());
+                }
+            }
+        };
+        let polled = future.as_mut().poll(&mut Context::from_waker(&Waker::from(Arc::clone(self))));
+        let mut state = self.state.lock();
+        match *state {
+            State::Running { missed } if polled.is_pending() => {
+                *state = State::Waiting(future);
+                if missed {
+                    self.owner.wake();
+                }
+                Poll::Pending
+            }
+            _ => {
+                *state = State::Done;
+                // Dropping the future may wake this task.
+                drop(state);
+                Poll::Ready(())
+            }
+        }
+    }
+}
+
+impl Wake for Task {
+    fn wake(self: Arc<Self>) {
+        self.wake_by_ref();
+    }
+
+    fn wake_by_ref(self: &Arc<Self>) {
+        let queue = |woken: &RefCell<Option<VecDeque<Arc<Task>>>>| {
+            let mut woken = woken.borrow_mut();
+            let woken = woken.as_mut()?;
+            if !woken.iter().any(|task| Arc::ptr_eq(task, self)) {
+                let place = woken.partition_point(|task| self.is_observer || !task.is_observer);
+                woken.insert(place, Arc::clone(self));
+            }
+            Some(())
+        };
+        // A thread that ends has no queue any more.
+        if WOKEN.try_with(queue).ok().flatten().is_none() {
+            self.owner.wake();
+        }
+    }
+}
+
+/// Drops the future with the task of the runtime; wakers within the future would keep it alive.
+struct Owner(Arc<Task>);
+
+impl Drop for Owner {
+    fn drop(&mut self) {
+        let state = std::mem::replace(&mut *self.0.state.lock(), State::Done);
+        drop(state);
+    }
+}
+
+/// The time in which this thread collects woken tasks. Those that are left go to the runtime.
+struct Scope {
+    polls_left: usize,
+}
+
+impl Scope {
+    fn enter() -> Self {
+        WOKEN.with_borrow_mut(|woken| {
+            woken.get_or_insert_default();
+        });
+        Self { polls_left: POLLS_MAX }
+    }
+
+    /// Polls woken tasks until there is none; returns whether there was any.
+    fn run_woken(&mut self) -> bool {
+        let before = self.polls_left;
+        while self.polls_left > 0
+            && let Some(task) = WOKEN.with_borrow_mut(|woken| woken.as_mut()?.pop_front())
+        {
+            self.polls_left -= 1;
+            if task.poll().is_ready() {
+                task.owner.wake();
+            }
+        }
+        self.polls_left < before
+    }
+}
+
+impl Drop for Scope {
+    fn drop(&mut self) {
+        WOKEN.take().into_iter().flatten().for_each(|task| task.owner.wake());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::sync::mpsc;
+
+    use super::*;
+
+    type Question = oneshot::Sender<bool>;
+
+    /// A task that answers whether it runs inline.
+    fn answering() -> (mpsc::UnboundedSender<Question>, JoinHandle<usize>) {
+        let (ask, mut questions) = mpsc::unbounded_channel::<Question>();
+        let task = spawn(async move {
+            let mut count = 0;
+            while let Some(question) = questions.recv().await {
+                question.send(is_inline()).unwrap();
+                count += 1;
+            }
+            count
+        });
+        (ask, task)
+    }
+
+    async fn inline<F: Future>(future: F) -> F::Output {
+        let (mut future, mut output) = (std::pin::pin!(future), None);
+        run_inline(|| {
+            output = future.as_mut().now_or_never();
+            output.is_some()
+        });
+        match output {
+            Some(output) => output,
+            None => future.await,
+        }
+    }
+
+    async fn ask(task: &mpsc::UnboundedSender<Question>) -> bool {
+        let (question, answer) = oneshot::channel();
+        task.send(question).unwrap();
+        answer.await.unwrap()
+    }
+
+    #[tokio::test]
+    async fn a_woken_task_runs_inline_only_within_the_scope() {
+        let (questions, task) = answering();
+        assert!(!ask(&questions).await);
+        assert!(inline(ask(&questions)).await);
+        assert!(!ask(&questions).await);
+        inline(async { drop(questions) }).await;
+        assert_eq!(task.await.unwrap(), 3, "a task that ends inline is joined");
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 3)]
+    async fn no_wake_is_lost_between_threads() {
+        let (questions, task) = answering();
+        let askers = [true, true, false].map(|is_inline| {
+            let questions = questions.clone();
+            tokio::spawn(async move {
+                for _ in 0..5000 {
+                    let _ = if is_inline { inline(ask(&questions)).await } else { ask(&questions).await };
+                }
+            })
+        });
+        drop(questions);
+        futures_util::future::try_join_all(askers).await.unwrap();
+        assert_eq!(task.await.unwrap(), 15_000);
+    }
+
+    #[tokio::test]
+    async fn a_panic_ends_the_task_and_not_the_caller() {
+        let (wake, woken) = oneshot::channel();
+        let task = spawn(async { assert!(woken.await.is_err() || !is_inline()) });
+        tokio::task::yield_now().await;
+        inline(async { wake.send(()).unwrap() }).await;
+        assert!(task.await.unwrap_err().is_panic());
+    }
+
+    #[tokio::test]
+    async fn a_task_that_never_rests_goes_back_to_the_runtime_and_can_be_aborted() {
+        let ((wake, woken), (held, released)) = (oneshot::channel(), oneshot::channel::<()>());
+        let task = spawn(async move {
+            let _held = (held, woken.await);
+            poll_fn(|context| {
+                context.waker().wake_by_ref();
+                Poll::<()>::Pending
+            })
+            .await;
+        });
+        tokio::task::yield_now().await;
+        inline(async { wake.send(()).unwrap() }).await;
+        task.abort();
+        assert!(released.await.is_err());
+    }
+}
