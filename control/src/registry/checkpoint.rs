@@ -16,8 +16,8 @@ use serde::{Deserialize, Serialize};
 use super::command::{Hidden, NEWEST_COMMANDS, QueryBody};
 use super::state::Registry;
 use super::table::{
-    AclRows, AclTables, AutopilotRow, ConfigRow, ConnectTable, CoordinateRows, CoordinateTable, MeshRows, MeshTable,
-    QueryRow, ServiceRow, SlotRows, SlotTable, Staged, TableIndexes, Tombstones, folded,
+    AclRows, AclTables, AutopilotRow, ConfigRow, ConnectTable, CoordinateRows, CoordinateTable, KvKey, MeshRows,
+    MeshTable, QueryRow, ServiceRow, SlotRows, SlotTable, Staged, TableIndexes, Tombstones, folded,
 };
 
 /// The first byte: the format of the rest, [`CheckpointV1`].
@@ -113,7 +113,7 @@ impl CheckpointV1 {
         registry.restore_catalog(self.nodes, self.services, self.instances, self.checks);
         let locked = self.kv.iter().filter(|entry| !entry.session.is_empty());
         registry.locks = locked.map(|entry| (entry.session.clone(), entry.key.clone())).collect();
-        registry.kv = self.kv.into_iter().map(|entry| (entry.key.clone(), entry)).collect();
+        registry.kv = self.kv.into_iter().map(|entry| (KvKey::from(entry.key.clone()), entry)).collect();
         registry.tombstones = Tombstones {
             by_index: self.tombstones.iter().map(|(key, index)| (*index, key.clone())).collect(),
             by_key: self.tombstones.into_iter().collect(),

@@ -2,6 +2,8 @@
 //!
 //! Checked by the property tests after every command, and after a checkpoint was read.
 
+use std::borrow::Borrow as _;
+
 use callboard_proto::CheckStatus;
 
 use super::state::Registry;
@@ -61,7 +63,8 @@ impl Registry {
             fact(check.modified <= tables.checks, &|| format!("check {id} is newer than its table"))?;
         }
         for (key, entry) in &self.kv {
-            fact(*key == entry.key, &|| format!("key {} stands under {key}", entry.key))?;
+            let key: &str = key.borrow();
+            fact(*key == *entry.key, &|| format!("key {} stands under {key}", entry.key))?;
             fact(entry.modified <= tables.kv, &|| format!("key {key} is newer than its table"))?;
             fact(!self.tombstones.by_key.contains_key(key), &|| format!("key {key} lives and is buried"))?;
         }

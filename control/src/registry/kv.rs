@@ -12,6 +12,7 @@ use callboard_proto::text::Text;
 
 use super::command::{KvCondition, Outcome, Refusal};
 use super::state::{Change, Registry};
+use super::table::KvKey;
 use super::topic::Topic;
 
 impl Registry {
@@ -23,7 +24,7 @@ impl Registry {
         condition: KvCondition,
         change: &mut Change<'_>,
     ) -> Outcome {
-        let known = self.kv.get(&key).cloned();
+        let known = self.kv.get(&KvKey::from(key.clone())).cloned();
         let known = known.as_deref();
         let mut holder = known.map_or_else(Text::default, |known| known.session.clone());
         let mut lock_index = known.map_or(0, |known| known.lock_index);
@@ -72,7 +73,7 @@ impl Registry {
     /// Writes a row and updates the lock index.
     fn put_entry(&mut self, entry: KvEntry) {
         let lock = (!entry.session.is_empty()).then(|| (entry.session.clone(), entry.key.clone()));
-        if let Some(known) = self.kv.insert(entry.key.clone(), Arc::new(entry))
+        if let Some(known) = self.kv.insert(entry.key.clone().into(), Arc::new(entry))
             && !known.session.is_empty()
         {
             self.locks.remove(&(known.session.clone(), known.key.clone()));
@@ -82,13 +83,13 @@ impl Registry {
 
     /// Releases the lock on a key.
     pub(super) fn unlock(&mut self, key: &Text, change: &mut Change<'_>) {
-        let Some(known) = self.kv.get(key).cloned() else { return };
+        let Some(known) = self.kv_get(key).cloned() else { return };
         self.table_indexes.kv = change.touch(Topic::Key(key.clone()));
         self.put_entry(KvEntry { session: Text::default(), modified: change.at, ..(*known).clone() });
     }
 
     pub(super) fn kv_delete(&mut self, key: &Text, cas: Option<Index>, change: &mut Change<'_>) -> Outcome {
-        let Some(known) = self.kv.get(key) else { return Outcome::ConditionMet(true) };
+        let Some(known) = self.kv_get(key) else { return Outcome::ConditionMet(true) };
         if cas.is_some_and(|index| index != known.modified) {
             return Outcome::ConditionMet(false);
         }
@@ -106,7 +107,7 @@ impl Registry {
 
     /// Removes a key and its lock.
     pub(super) fn delete_key(&mut self, key: &Text, change: &mut Change<'_>) {
-        if let Some(known) = self.kv.remove(key)
+        if let Some(known) = self.kv.remove(&**key)
             && !known.session.is_empty()
         {
             self.locks.remove(&(known.session.clone(), key.clone()));
@@ -128,22 +129,22 @@ impl Registry {
 
     /// The keys with a prefix, bytewise.
     pub fn kv_under<'a>(&'a self, prefix: &str) -> impl Iterator<Item = &'a Arc<KvEntry>> + use<'a> {
-        let start: Text = prefix.into();
-        let wanted = start.clone();
-        self.kv.range(start..).take_while(move |(key, _)| key.starts_with(&*wanted)).map(|(_, entry)| entry)
+        let prefix = Text::from(prefix);
+        let from = self.kv.range(KvKey::from(prefix.clone())..).map(|(_, entry)| entry);
+        from.take_while(move |entry| entry.key.starts_with(&*prefix))
     }
 
     /// The longest beginning of a prefix that some key has, too: the whole prefix if there are keys below it.
     #[must_use]
     pub fn kv_shared_prefix<'a>(&self, prefix: &'a str) -> &'a str {
-        let start = Text::from(prefix);
+        let start = KvKey::from(Text::from(prefix));
         let next = self.kv.range(start.clone()..).next();
         let last = self.kv.range(..start).next_back();
         let shared = |key: &str| {
             let same = prefix.bytes().zip(key.bytes()).take_while(|(one, other)| one == other).count();
             (0..=same).rev().find(|end| prefix.is_char_boundary(*end)).unwrap_or(0)
         };
-        let longest = next.into_iter().chain(last).map(|(key, _)| shared(key)).max();
+        let longest = next.into_iter().chain(last).map(|(_, entry)| shared(&entry.key)).max();
         &prefix[..longest.unwrap_or(0)]
     }
 
