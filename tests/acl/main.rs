@@ -2,14 +2,16 @@
 //!
 //! `matrix` sends every request of the table in `rows` with each kind of token, to a server and to client agents. `agents`
 //! covers what client agents write themselves, `effects` what a permitted write makes others do. `leaks` checks that
-//! blocking queries, cached responses and DNS show no hidden rows. `tokens` covers the life cycle of tokens, `lists` the
-//! `filter` parameter. `world` starts the nodes, registers test data and creates the tokens.
+//! blocking queries, cached responses and DNS show no hidden rows, `repeated` that responses which the node keeps do not.
+//! `tokens` covers the life cycle of tokens, `lists` the `filter` parameter. `world` starts the nodes, registers test data and
+//! creates the tokens.
 
 mod agents;
 mod effects;
 mod leaks;
 mod lists;
 mod matrix;
+mod repeated;
 mod rows;
 mod tokens;
 mod world;

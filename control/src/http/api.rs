@@ -12,6 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::change_stream::ChangeFeeds;
 use super::gzip::GzipCache;
+use super::kept_reads::KeptReads;
 use super::last_answers::LastAnswers;
 use super::limits::HttpLimits;
 use super::reply::Failure;
@@ -92,6 +93,7 @@ pub struct Api {
     pub(super) reload: Reload,
     pub(super) stop: CancellationToken,
     pub(super) answers: ResponseCache,
+    pub(super) kept_reads: KeptReads,
     pub(super) turns: Turns,
     pub(super) last_answers: LastAnswers,
     pub(super) feeds: ChangeFeeds,
@@ -125,6 +127,7 @@ impl Api {
             reload,
             stop,
             answers: ResponseCache::default(),
+            kept_reads: KeptReads::default(),
             turns: Turns::default(),
             last_answers: LastAnswers::default(),
             feeds: ChangeFeeds::default(),

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use super::change_stream;
 use super::question::{Answer, BlockingQuery};
-use super::read_headers::{stamp, stamp_cache, stamped_json};
+use super::read_headers::{stamp, stamp_cache};
 use super::reply::{self, Failure, Response};
 use super::request::Call;
 use super::response_cache::{AnswerAge, SharedAnswer};
@@ -129,19 +129,16 @@ pub(super) fn answer(
         }
         None => question.answer(registry, &access),
     };
-    let stamped = |mut response| {
-        stamp(&mut response, index, view, options);
-        response
-    };
     let mut response = match encoded {
-        Answer::Json(body) => stamped_json(body, index, view, options),
+        Answer::Json(body) => reply::json_bytes(body),
         Answer::Absent => {
             let mut response = reply::empty();
             *response.status_mut() = StatusCode::NOT_FOUND;
-            stamped(response)
+            response
         }
-        Answer::Ready(response) => stamped(*response),
+        Answer::Ready(response) => *response,
     };
+    stamp(&mut response, index, view, options);
     if options.cached && question.is_cacheable() {
         stamp_cache(&mut response, call);
     }

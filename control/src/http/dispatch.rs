@@ -23,7 +23,7 @@ use super::relay::{AnsweredBy, answered_by, relay};
 use super::reply::{self, Failure, Response};
 use super::request::{Call, FromAgent};
 use super::request_body::RequestBody;
-use super::{Api, absent, browser_guard, change_stream, route_table, server_read, tenancy};
+use super::{Api, absent, browser_guard, change_stream, repeated_read, route_table, server_read, tenancy};
 use crate::acl::Secret;
 
 const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
@@ -91,13 +91,21 @@ async fn answer(
     let accepted = parts.headers.get(http::header::ACCEPT);
     let accept_text = accepted.is_some_and(|accepted| accepted == "text/plain");
     let accept_changes = accepted.is_some_and(change_stream::is_accepted);
-    let cache_control = parts.headers.get(CACHE_CONTROL).cloned();
     let agent = parts.extensions.get::<FromAgent>().map(|FromAgent(node)| node.clone());
     let token = if api.acl.is_enabled() { token(&parts.headers) } else { None };
     if let Err(failure) = admit(api, &parts, peer, token.as_ref()) {
         return (None, with_common_headers(api, failure.into_response()));
     }
-    let (method, target) = (parts.method, parts.uri.path_and_query().map_or("", PathAndQuery::as_str).to_owned());
+    let (method, target) = (parts.method, parts.uri.path_and_query().map_or("", PathAndQuery::as_str));
+    if method == Method::GET
+        && !accept_changes
+        && agent.is_none()
+        && let Some(read) = api.kept_reads.find(target, token.as_ref())
+        && let Some(response) = repeated_read::answer(api, &read, token.as_ref(), peer.address, started).await
+    {
+        return (Some(read.route), with_common_headers(api, response));
+    }
+    let (target, cache_control) = (target.to_owned(), parts.headers.get(CACHE_CONTROL).cloned());
     let from = forwarded_for(&parts.headers).or(peer.address);
     // Headers and path refer to the connection's read buffer, which a blocked read must not keep in memory.
     drop((parts.headers, parts.uri));
@@ -130,6 +138,8 @@ async fn answer(
                 let mut call = Call {
                     api,
                     route: entry.route.path,
+                    route_index: entry.place,
+                    target: &target,
                     rest,
                     params,
                     query,

@@ -40,6 +40,8 @@ impl AccessControl for Api {
         }
         let token = agent.token.clone().unwrap_or_else(|| Secret::new(ANONYMOUS_SECRET));
         let call = Call {
+            route_index: 0,
+            target: "",
             api: self,
             route: "",
             rest: "",

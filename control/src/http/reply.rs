@@ -213,7 +213,7 @@ pub(super) fn redirect(location: &str) -> Response {
 /// Adds the headers of every response below `/v1/`.
 pub(super) fn with_common_headers(mut response: Response, fallback: Fallback) -> Response {
     let headers = response.headers_mut();
-    // Most reads have them from `read_headers`.
+    // A repeated read has them already.
     if !headers.iter().any(|(name, value)| *name == POLICY && value == fallback.as_str()) {
         headers.insert(POLICY, HeaderValue::from_static(fallback.as_str()));
         headers.insert(VARY, const { HeaderValue::from_static("Accept-Encoding") });

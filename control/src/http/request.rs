@@ -2,7 +2,6 @@
 //!
 //! A [`Call`] parses its options, scope and body on demand. The body has a size limit and a timeout.
 
-use std::borrow::Cow;
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -33,6 +32,10 @@ pub(super) struct Call<'a> {
     pub(super) api: &'a Api,
     /// The path of the route.
     pub(super) route: &'static str,
+    /// The index of the route in the metrics.
+    pub(super) route_index: usize,
+    /// The path and the query as received.
+    pub(super) target: &'a str,
     /// The part of the path after the route's prefix, decoded.
     pub(super) rest: &'a str,
     pub(super) params: Params<'a>,
@@ -158,8 +161,8 @@ impl Call<'_> {
             return Err(too_large(Some(length), max));
         }
         let mut body = Limited::new(sent.ask(), max);
-        let mut whole: Option<Cow<'static, [u8]>> = None;
-        let mut only = Bytes::new();
+        // Even a single piece is copied: it would keep hyper from using the buffer of the connection again.
+        let mut whole = Vec::new();
         loop {
             let frame = match tokio::time::timeout(BODY_IDLE_MAX, body.frame()).await {
                 Err(_) => return Err(Failure::Incomplete(format!("no data for {BODY_IDLE_MAX:?}"))),
@@ -169,15 +172,10 @@ impl Call<'_> {
                 Ok(Some(Err(error))) => return Err(Failure::Incomplete(error.to_string())),
             };
             let Ok(data) = frame.into_data() else { continue };
-            // A body in one piece, the usual case, is not copied.
-            match &mut whole {
-                Some(whole) => whole.to_mut().extend_from_slice(&data),
-                None if only.is_empty() => only = data,
-                None => whole = Some(Cow::Owned([&only[..], &data[..]].concat())),
-            }
+            whole.extend_from_slice(&data);
         }
         self.body = None;
-        Ok(whole.map_or(only, |whole| Bytes::from(whole.into_owned())))
+        Ok(whole.into())
     }
 
     /// The node that an agent request refers to: this one, or the one named by `?node=`.

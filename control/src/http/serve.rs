@@ -27,6 +27,7 @@ use super::api::Api;
 use super::dispatch::{Peer, handle};
 use super::header_timer::{HeaderTimer, Requests};
 use super::reply::Response;
+use super::self_wake::absorb_self_wakes;
 use crate::client_connections::{ClientConnections, ConnectionPermit, CountedApart};
 use crate::tls::Tls;
 
@@ -136,6 +137,7 @@ async fn clear_caches(api: &Api) {
     loop {
         tokio::time::sleep(CACHE_LIFE).await;
         api.answers.clear();
+        api.kept_reads.clear();
         api.zipped.clear();
     }
 }
@@ -327,7 +329,7 @@ where
         .with_upgrades();
     let mut connection = std::pin::pin!(connection);
     tokio::select! {
-        result = connection.as_mut() => result,
+        result = absorb_self_wakes(connection.as_mut()) => result,
         () = stop.cancelled() => {
             connection.as_mut().graceful_shutdown();
             connection.await

@@ -14,6 +14,7 @@ use crate::http::blocking_query::{common_key, read};
 use crate::http::central_config::CentralConfig;
 use crate::http::change_stream::version;
 use crate::http::question::{Answer, BlockingQuery, SeeRow, StreamedQuery};
+use crate::http::repeated_read;
 use crate::http::reply::{Failure, Response, encode};
 use crate::http::request::Call;
 use crate::http::route::{Route, get};
@@ -240,7 +241,7 @@ async fn service_health(call: &Call<'_>, connect: bool) -> Result<Response, Fail
         pretty: call.pretty(),
         options,
     };
-    read(call, &question.options, &question).await
+    repeated_read::read(call, &question.options, &question).await
 }
 
 /// The mesh proxies of a service.

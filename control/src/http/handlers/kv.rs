@@ -15,6 +15,7 @@ use crate::acl::{Access, Denial};
 use crate::http::blocking_query::read;
 use crate::http::input::{clip, index};
 use crate::http::question::{Answer, BlockingQuery, SeeRow, StreamedQuery};
+use crate::http::repeated_read;
 use crate::http::reply::{Failure, Response, encode, json};
 use crate::http::request::Call;
 use crate::http::response_body::ResponseBody;
@@ -65,7 +66,7 @@ async fn get(call: &Call<'_>) -> Result<Response, Failure> {
         return read(call, &options, &Tree { prefix: call.rest.into(), show, pretty }).await;
     }
     let key = call.argument("Missing key name").map(Text::from)?;
-    read(call, &options, &One { key, raw: call.params.has("raw"), pretty }).await
+    repeated_read::read(call, &options, &One { key, raw: call.params.has("raw"), pretty }).await
 }
 
 /// One key.

@@ -15,6 +15,7 @@ use crate::http::blocking_query::{common_key, read};
 use crate::http::central_config::CentralConfig;
 use crate::http::question::{Answer, BlockingQuery, SeeRow, StreamedQuery};
 use crate::http::read_headers::stamp_cache;
+use crate::http::repeated_read;
 use crate::http::reply::{Failure, Response, encode, json};
 use crate::http::request::Call;
 use crate::http::route::{Route, get, ready};
@@ -202,7 +203,7 @@ async fn services(call: &Call<'_>) -> Result<Response, Failure> {
     let options = call.read_options()?;
     let datacenter = call.api.datacenter().clone();
     let question = Services { filter: filter(&options)?, datacenter, pretty: call.pretty(), options };
-    read(call, &question.options, &question).await
+    repeated_read::read(call, &question.options, &question).await
 }
 
 #[derive(Clone)]
@@ -275,7 +276,7 @@ async fn service_nodes(call: &Call<'_>, connect: bool) -> Result<Response, Failu
         pretty: call.pretty(),
         options,
     };
-    read(call, &question.options, &question).await
+    repeated_read::read(call, &question.options, &question).await
 }
 
 async fn service(call: &Call<'_>) -> Result<Response, Failure> {
