@@ -98,7 +98,10 @@ pub mod http {
     // Only for our own programs.
     #[doc(hidden)]
     pub use crate::{
-        net::{Bounds, PooledConnection, SendError, discard, poll_write_joined},
+        net::{
+            Bounds, PooledConnection, SHORT_MAX, SendError, discard, encode_response, has_header, parse_request,
+            poll_write_joined,
+        },
         registry::{Transport, TransportSettings},
     };
 }

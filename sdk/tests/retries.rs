@@ -202,7 +202,7 @@ async fn a_slow_call_is_hedged_on_a_second_endpoint() {
     assert_eq!((counts.hedges, counts.hedges_won, counts.retries), (1, 1, 0));
     let snapshot = calls.balancer().snapshot();
     assert_eq!(snapshot.find("first", "").unwrap().stats().in_flight(), 0, "the slower attempt was cancelled");
-    assert_eq!(calls.pool().connections(), 2);
+    assert_eq!(calls.pool().connections(), 1, "and its connection is closed");
 }
 
 #[tokio::test(start_paused = true)]

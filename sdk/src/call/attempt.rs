@@ -8,7 +8,6 @@ use std::pin::{Pin, pin};
 use std::time::Duration;
 
 use http::Response;
-use hyper::body::Incoming;
 use tokio::time::Instant;
 
 use super::classify::ResponseClassifier;
@@ -20,7 +19,8 @@ use crate::endpoint::{EndpointKey, Outcome};
 use crate::error::{Attempt, Cause, Reason};
 use crate::load;
 use crate::net::{
-    Bounds, ConnectError, Pool, PooledConnection, Protocol, ReplayBody, RequestBody, Upload, UploadStalled,
+    Bounds, ConnectError, Pool, PooledConnection, Protocol, ReceivedBody, ReplayBody, RequestBody, Upload,
+    UploadStalled,
 };
 
 /// What all attempts of a call share.
@@ -51,18 +51,15 @@ impl<B> Clone for AttemptSettings<'_, B> {
 
 impl<B> Copy for AttemptSettings<'_, B> {}
 
-/// A response whose headers have arrived, with its connection and endpoint.
+/// A response whose headers have arrived, with its endpoint.
 pub(super) struct AttemptResponse<B> {
-    pub(super) response: Response<Incoming>,
-    pub(super) connection: PooledConnection<EndpointKey, B>,
+    /// In a box, because it is moved a dozen times on its way to the caller.
+    pub(super) sent: Box<Sent<B>>,
     pub(super) picked: PickGuard,
     /// Whether the server refused the request because of its capacity bound, which is not a failure.
     pub(super) refused: bool,
     /// Classifies the end of the response; none when the headers were sufficient.
     pub(super) classifier: Option<ResponseClassifier>,
-    pub(super) copy: Option<BoxedRequest<B>>,
-    /// The request body, if it is streamed.
-    pub(super) upload: Option<Upload<B>>,
     pub(super) begun: Instant,
 }
 
@@ -75,11 +72,12 @@ pub(super) struct FailedAttempt<B> {
 }
 
 /// A response, and what is needed to send its request again.
-struct Sent<B> {
-    response: Response<Incoming>,
-    connection: PooledConnection<EndpointKey, B>,
-    copy: Option<BoxedRequest<B>>,
-    upload: Option<Upload<B>>,
+pub(super) struct Sent<B> {
+    pub(super) response: Response<ReceivedBody>,
+    pub(super) connection: PooledConnection<EndpointKey, B>,
+    pub(super) copy: Option<BoxedRequest<B>>,
+    /// The request body, if it is streamed.
+    pub(super) upload: Option<Upload<B>>,
 }
 
 /// Why sending failed.
@@ -132,7 +130,12 @@ impl<B: RequestBody> AttemptSettings<'_, B> {
         }
     }
 
-    async fn send(&self, picked: &PickGuard, request: BoxedRequest<B>, begun: Instant) -> Result<Sent<B>, Failure<B>> {
+    async fn send(
+        &self,
+        picked: &PickGuard,
+        request: BoxedRequest<B>,
+        begun: Instant,
+    ) -> Result<Box<Sent<B>>, Failure<B>> {
         let deadline = self.deadline.map(|deadline| TimeLimit {
             at: deadline.at(),
             reason: Reason::Deadline,
@@ -159,12 +162,29 @@ impl<B: RequestBody> AttemptSettings<'_, B> {
             }
             // An HTTP/2 server may refuse any request without having processed it.
             let refusable = connection.protocol() == Protocol::Http2;
-            let copy = if self.repeatable || self.bounded || refusable { clone_request(&sent) } else { None };
-            let head = (refusable && copy.is_none()).then(|| Box::new(clone_head(&sent)));
-            let upload = sent.body_mut().share(if refusable { self.body_max } else { 0 });
+            let (short, is_reused) = (connection.encode_short(&sent), connection.is_reused());
+            let (mut sent, copy) = match short {
+                // A short request is not consumed.
+                Some(_) => (None, Some(sent)),
+                None if self.repeatable || self.bounded || refusable => {
+                    let copy = clone_request(&sent);
+                    (Some(sent), copy)
+                }
+                None => (Some(sent), None),
+            };
+            let head = sent.as_ref().filter(|_| refusable && copy.is_none()).map(|sent| Box::new(clone_head(sent)));
+            let upload =
+                sent.as_mut().and_then(|sent| sent.body_mut().share(if refusable { self.body_max } else { 0 }));
             let result = {
-                let mut sending = pin!(connection.send(*sent));
-                let mut waits_since = Instant::now();
+                let short = short.as_deref().zip(copy.as_ref().map(|copy| copy.extensions()));
+                let mut sending = pin!(async {
+                    match (sent, short) {
+                        (Some(sent), _) => Ok(connection.send(*sent).await?.map(ReceivedBody::Streamed)),
+                        (None, Some((message, extensions))) => connection.send_short(message, extensions).await,
+                        (None, None) => unreachable!("a request is either short or sent as it is"),
+                    }
+                });
+                let mut waits_since = if is_reused { begun } else { Instant::now() };
                 loop {
                     let pause = self.response_timeout.map(|time| TimeLimit {
                         at: waits_since + time,
@@ -189,7 +209,7 @@ impl<B: RequestBody> AttemptSettings<'_, B> {
                     if let Some(upload) = &upload {
                         upload.settle();
                     }
-                    return Ok(Sent { response, connection, copy, upload });
+                    return Ok(Box::new(Sent { response, connection, copy, upload }));
                 }
                 Ok(Err(error)) => error,
                 Err(limit) => return Err(self.timed_out(limit, begun, copy, upload.as_ref())),
@@ -217,7 +237,7 @@ impl<B: RequestBody> AttemptSettings<'_, B> {
                 None => copy.filter(|_| self.repeatable && fault != Fault::Response),
             };
             match again {
-                Some(again) if connection.is_reused() && !fresh => (request, fresh) = (again, true),
+                Some(again) if is_reused && !fresh => (request, fresh) = (again, true),
                 request => {
                     let reason = if unsent { Reason::Connect } else { Reason::Broken };
                     let outcome = fault.is_of_endpoint().then_some(Outcome::Failed);
@@ -278,27 +298,17 @@ impl<B: RequestBody> AttemptSettings<'_, B> {
     }
 
     /// Records what the response headers say about the endpoint.
-    fn classify(self, sent: Sent<B>, mut picked: PickGuard, begun: Instant) -> AttemptResponse<B> {
-        let Sent { response, connection, copy, upload } = sent;
-        if self.bounded && load::is_refusal(&response) {
-            return AttemptResponse {
-                response,
-                connection,
-                picked,
-                refused: true,
-                classifier: None,
-                copy,
-                upload,
-                begun,
-            };
+    fn classify(self, mut sent: Box<Sent<B>>, mut picked: PickGuard, begun: Instant) -> AttemptResponse<B> {
+        if self.bounded && load::is_refusal(&sent.response) {
+            return AttemptResponse { sent, picked, refused: true, classifier: None, begun };
         }
-        let outcome = self.classifier.head(&response);
+        let outcome = self.classifier.head(&sent.response);
         match outcome {
             Some(outcome) => picked.record(outcome),
             None => picked.answered(),
         }
         let classifier = outcome.is_none().then_some(self.classifier);
-        let copy = copy.filter(|_| self.repeatable);
-        AttemptResponse { response, connection, picked, refused: false, classifier, copy, upload, begun }
+        sent.copy.take_if(|_| !self.repeatable);
+        AttemptResponse { sent, picked, refused: false, classifier, begun }
     }
 }

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use super::deadline::Deadline;
 use crate::error::{Cause, Reason};
-use crate::net::{Protocol, ReplayBody, RequestBody, UploadStalled};
+use crate::net::{Protocol, ReplayBody, RequestBody, UploadStalled, has_header};
 
 /// A request between its attempts. In a box, because the future of a call would otherwise contain it several times, and
 /// every call copies its future.
@@ -31,7 +31,7 @@ pub(super) fn normalize_request<B>(request: &mut Request<B>, protocol: Protocol)
                 let path = request.uri().path_and_query().cloned().unwrap_or_else(|| PathAndQuery::from_static("/"));
                 *request.uri_mut() = Uri::from(path);
             }
-            !request.headers().contains_key(HOST)
+            !has_header(request.headers(), &HOST)
         }
         Protocol::Http2 => {
             *request.version_mut() = Version::HTTP_2;

@@ -1,7 +1,9 @@
 //! What is settled before the first attempt of a call: its deadline, its permit under the concurrency limit, the form
 //! of the request, and whether the body can be sent again.
 
+use http::header::EXPECT;
 use http::{HeaderValue, Request};
+use http_body::Body as _;
 use tokio::time::Instant;
 
 use super::attempt::AttemptSettings;
@@ -14,7 +16,7 @@ use super::stats::CallStats;
 use super::upstream::CallTarget;
 use crate::balance::PickRequest;
 use crate::error::{CallError, Cause, Reason};
-use crate::net::{ReplayBody, RequestBody};
+use crate::net::{Protocol, ReplayBody, RequestBody, SHORT_MAX};
 use crate::retry::{ATTEMPT, Advice, RetryBudget, is_retry};
 
 /// A call that has not been sent yet.
@@ -55,10 +57,19 @@ impl<'a, B: RequestBody> PendingCall<'a, B> {
             let cause = format!("limit of {} concurrent calls reached", limiter.limit());
             return Err(refuse(log, deadline, Reason::Overloaded, cause.into()));
         }
-        let sets_host = match normalize_request(&mut request, target.upstream.pool.settings().protocol) {
+        let protocol = target.upstream.pool.settings().protocol;
+        let sets_host = match normalize_request(&mut request, protocol) {
             Ok(sets_host) => sets_host,
             Err(cause) => return Err(refuse(log, deadline, Reason::Request, cause)),
         };
+        // A body that is there already is sent in one piece with the head.
+        let may_keep = protocol == Protocol::Http1 && !request.body().is_end_stream();
+        if may_keep
+            && !request.headers().contains_key(EXPECT)
+            && let Err(error) = request.body_mut().keep_ready(SHORT_MAX.min(target.retry.body_max))
+        {
+            return Err(refuse(log, deadline, Reason::Request, error.into()));
+        }
         let is_retry = context.retry || is_retry(request.headers());
         if context.retry {
             // A call on behalf of a retry is part of that retry.

@@ -9,7 +9,6 @@ use bytes::Bytes;
 use http::HeaderMap;
 use http_body::{Body, Frame, SizeHint};
 use http_body_util::{BodyExt, Collected};
-use hyper::body::Incoming;
 
 use super::classify::ResponseClassifier;
 use super::limiter::Permit;
@@ -17,7 +16,7 @@ use crate::balance::PickGuard;
 use crate::catalog::Member;
 use crate::endpoint::{Endpoint, EndpointKey, Outcome};
 use crate::error::Error;
-use crate::net::{PooledConnection, RequestBody, Upload};
+use crate::net::{PooledConnection, ReceivedBody, RequestBody, Upload};
 
 /// What an error says was attempted.
 const READING: &str = "reading the body of a response";
@@ -25,8 +24,11 @@ const READING: &str = "reading the body of a response";
 /// The body of an endpoint's response. When it has been read to its end, the connection returns to the pool and the
 /// call no longer counts as in flight. If it is dropped before, the connection is closed. The body of a 101 response
 /// counts until it is dropped: keep it together with the upgraded stream.
-pub struct ResponseBody<B: RequestBody> {
-    incoming: Incoming,
+pub struct ResponseBody<B: RequestBody>(Box<Parts<B>>);
+
+/// In a box, because a response is moved many times.
+struct Parts<B> {
+    incoming: ReceivedBody,
     connection: Option<PooledConnection<EndpointKey, B>>,
     picked: Option<PickGuard>,
     member: Arc<Member>,
@@ -41,7 +43,7 @@ pub struct ResponseBody<B: RequestBody> {
 impl<B: RequestBody> ResponseBody<B> {
     /// `connection` is none when it cannot be reused after an upgrade, `classifier` when the headers were conclusive.
     pub(super) fn new(
-        incoming: Incoming,
+        incoming: ReceivedBody,
         connection: Option<PooledConnection<EndpointKey, B>>,
         picked: PickGuard,
         classifier: Option<ResponseClassifier>,
@@ -50,11 +52,12 @@ impl<B: RequestBody> ResponseBody<B> {
     ) -> Self {
         let upgraded = connection.is_none();
         let member = Arc::clone(picked.member());
-        let mut body = Self { incoming, connection, picked: Some(picked), member, classifier, permit, upload };
+        let mut body =
+            Box::new(Parts { incoming, connection, picked: Some(picked), member, classifier, permit, upload });
         if body.incoming.is_end_stream() && !upgraded {
             body.finish();
         }
-        body
+        Self(body)
     }
 
     /// Reads the whole body.
@@ -80,9 +83,21 @@ impl<B: RequestBody> ResponseBody<B> {
     /// Returns the endpoint that responded.
     #[must_use]
     pub fn endpoint(&self) -> &Endpoint {
-        self.member.endpoint()
+        self.0.member.endpoint()
     }
 
+    /// Returns the unread body if it came together with the head.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn whole(&self) -> Option<&[u8]> {
+        match &self.0.incoming {
+            ReceivedBody::Whole(bytes) => Some(bytes),
+            ReceivedBody::Streamed(_) => None,
+        }
+    }
+}
+
+impl<B: RequestBody> Parts<B> {
     fn finish(&mut self) {
         self.record_end(None);
         if let Some(connection) = self.connection.take() {
@@ -106,7 +121,7 @@ impl<B: RequestBody> Body for ResponseBody<B> {
     type Error = hyper::Error;
 
     fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
-        let this = self.get_mut();
+        let this = &mut *self.get_mut().0;
         let frame = Pin::new(&mut this.incoming).poll_frame(cx);
         if let Poll::Ready(Some(Ok(frame))) = &frame
             && let Some(trailers) = frame.trailers_ref()
@@ -132,16 +147,16 @@ impl<B: RequestBody> Body for ResponseBody<B> {
     }
 
     fn is_end_stream(&self) -> bool {
-        self.incoming.is_end_stream()
+        self.0.incoming.is_end_stream()
     }
 
     fn size_hint(&self) -> SizeHint {
-        self.incoming.size_hint()
+        self.0.incoming.size_hint()
     }
 }
 
 impl<B: RequestBody> fmt::Debug for ResponseBody<B> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ResponseBody").field("incoming", &self.incoming).finish_non_exhaustive()
+        f.debug_struct("ResponseBody").field("incoming", &self.0.incoming).finish_non_exhaustive()
     }
 }

@@ -13,10 +13,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::header::EXPECT;
-use http::{HeaderValue, Request, Response, StatusCode};
+use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode};
 use http_body::Body;
 
-use super::attempt::{AttemptResponse, AttemptSettings, FailedAttempt};
+use super::attempt::{AttemptResponse, AttemptSettings, FailedAttempt, Sent};
 use super::attempt_log::AttemptLog;
 use super::capacity_refusals::CapacityRefusals;
 use super::deadline::Deadline;
@@ -30,7 +30,7 @@ use crate::balance::PickGuard;
 use crate::catalog::Member;
 use crate::error::{Attempt, CallError, Cause, Reason};
 use crate::load::{self, BOUND_HEADER, LOAD_HEADER};
-use crate::net::{ReplayBody, RequestBody};
+use crate::net::{ReplayBody, RequestBody, has_header};
 use crate::retry::{ATTEMPT, Advice};
 
 /// If a server asks for a longer pause, its response is returned instead of a retry.
@@ -48,7 +48,7 @@ pub(super) struct RetryLoop<'a, B: RequestBody> {
     pub(super) refusals: CapacityRefusals<Arc<Member>>,
     pub(super) advice: Advice,
     /// A response that allows a retry, in case no better one arrives.
-    pub(super) last_response: Option<Box<AttemptResponse<B>>>,
+    pub(super) last_response: Option<AttemptResponse<B>>,
     pub(super) permit: Option<Permit>,
 }
 
@@ -77,7 +77,7 @@ impl<B: RequestBody> RetryLoop<'_, B> {
             }
         }
         match self.last_response.take() {
-            Some(response) => Ok(self.respond(*response)),
+            Some(response) => Ok(self.respond(response)),
             None => Err(self.take_error(None)),
         }
     }
@@ -276,7 +276,7 @@ impl<B: RequestBody> RetryLoop<'_, B> {
                 true
             }
             None => {
-                request.headers_mut().remove(&BOUND_HEADER);
+                take_header(request.headers_mut(), &BOUND_HEADER);
                 false
             }
         }
@@ -284,27 +284,31 @@ impl<B: RequestBody> RetryLoop<'_, B> {
 
     /// Returns whether a response allows a retry, and another attempt is allowed.
     fn allows_retry(&self, response: &AttemptResponse<B>) -> bool {
-        response.copy.is_some()
+        response.sent.copy.is_some()
             && self.log.allows_another()
-            && self.target.retry.follows_answer(response.response.status().as_u16(), response.response.headers())
+            && self
+                .target
+                .retry
+                .follows_answer(response.sent.response.status().as_u16(), response.sent.response.headers())
     }
 
     /// Records a response that allows a retry, and keeps it.
     fn keep_response(&mut self, mut response: AttemptResponse<B>) {
-        self.advice = Advice::of(response.response.headers());
-        let cause = format!("status {}", response.response.status().as_u16());
+        self.advice = Advice::of(response.sent.response.headers());
+        let cause = format!("status {}", response.sent.response.status().as_u16());
         let mut attempt = Attempt::new(response.picked.endpoint(), Reason::Status, cause.into());
         (attempt.begun, attempt.took) = (response.begun - self.settings.begun, response.begun.elapsed());
         self.log.record(response.picked.key(), attempt);
-        self.request = response.copy.take();
-        self.last_response = Some(Box::new(response));
+        self.request = response.sent.copy.take();
+        self.last_response = Some(response);
     }
 
     /// Records that a server refused the request because of its capacity bound. Returns the request, which no
     /// application has seen.
     #[cold]
     fn refused(&mut self, refusal: AttemptResponse<B>) -> Option<BoxedRequest<B>> {
-        let AttemptResponse { response, connection, picked, copy, begun, .. } = refusal;
+        let AttemptResponse { sent, picked, begun, .. } = refusal;
+        let Sent { response, connection, copy, .. } = *sent;
         let load = response.headers().get(LOAD_HEADER).and_then(load::read);
         let bound = response.headers().get(BOUND_HEADER).and_then(load::read_bound).unwrap_or(u32::MAX);
         if let Some(load) = load {
@@ -344,8 +348,9 @@ impl<B: RequestBody> RetryLoop<'_, B> {
 
     /// Returns the response to the application. Its body holds the connection, the endpoint and the permit.
     fn respond(&mut self, received: AttemptResponse<B>) -> Response<ResponseBody<B>> {
-        let AttemptResponse { mut response, connection, picked, classifier, begun, upload, .. } = received;
-        if let Some(load) = response.headers_mut().remove(&LOAD_HEADER).as_ref().and_then(load::read) {
+        let AttemptResponse { sent, picked, classifier, begun, .. } = received;
+        let Sent { mut response, connection, upload, .. } = *sent;
+        if let Some(load) = take_header(response.headers_mut(), &LOAD_HEADER).as_ref().and_then(load::read) {
             self.target.balancer.note_load(&picked, load);
         }
         if let Some(hedges) = &self.target.upstream.hedges {
@@ -360,6 +365,11 @@ impl<B: RequestBody> RetryLoop<'_, B> {
         let connection = (!upgraded).then_some(connection);
         response.map(|incoming| ResponseBody::new(incoming, connection, picked, classifier, permit, upload))
     }
+}
+
+/// Removes a header that most messages do not have.
+fn take_header(headers: &mut HeaderMap, name: &HeaderName) -> Option<HeaderValue> {
+    if has_header(headers, name) { headers.remove(name) } else { None }
 }
 
 /// Waits before an attempt. Returns false without waiting if the deadline or [`PAUSE_MAX`] forbids it.

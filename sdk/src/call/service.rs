@@ -18,6 +18,7 @@ use tokio::time::Instant;
 
 use super::attempt_log::AttemptLog;
 use super::limiter::Limiter;
+use super::normalize_request::BoxedRequest;
 use super::preparation::{PendingCall, boxed};
 use super::resolved_rules::ResolvedRules;
 use super::response_body::ResponseBody;
@@ -204,14 +205,21 @@ impl<B: RequestBody> HttpService<B> {
     ///
     /// # Errors
     /// As [`Self::send`].
-    pub async fn send_hashed(
+    pub fn send_hashed(
         &self,
         request: Request<B>,
+        hash: Option<u64>,
+    ) -> impl Future<Output = Result<Response<ResponseBody<B>>, Box<CallError>>> {
+        self.send_boxed(boxed(request), hash)
+    }
+
+    async fn send_boxed(
+        &self,
+        request: BoxedRequest<B>,
         hash: Option<u64>,
     ) -> Result<Response<ResponseBody<B>>, Box<CallError>> {
         let shared = &*self.shared;
         shared.stats.begin();
-        let request = boxed(request);
         if !shared.answered.load(Relaxed) {
             Box::pin(shared.first_answers()).await;
         }

@@ -10,7 +10,6 @@ use hyper::client::conn::{http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 
 use super::dialer::{Dialer, Stream};
-use super::idle_connections::ConnectionCount;
 use super::pool_settings::Ping;
 use super::replay_body::ReplayBody;
 use super::request_body::RequestBody;
@@ -26,6 +25,9 @@ const STREAM_WINDOW: u32 = 256 * 1024;
 const SEND_BUFFER: usize = 128 * 1024;
 /// The size of the headers of an HTTP/2 response, as RFC 9113 section 6.5.2 counts it.
 const HEADERS_MAX: u32 = 64 * 1024;
+
+/// Counts one open connection while it is held: in the pool and for its key.
+pub(super) type ConnectionCount = (Arc<()>, Arc<()>);
 
 /// Why no connection could be opened. No byte of any request was sent.
 #[derive(Debug, thiserror::Error)]
@@ -86,11 +88,9 @@ pub(crate) async fn open(
 /// Starts HTTP/1.1. A task drives the connection until it ends or its sender is dropped.
 pub(super) async fn http1<B: RequestBody>(
     stream: Stream,
-    authority: &str,
     count: ConnectionCount,
-) -> Result<http1::SendRequest<ReplayBody<B>>, ConnectError> {
-    let handshake = http1::Builder::new().max_buf_size(READ_BUFFER).handshake(TokioIo::new(stream)).await;
-    let (sender, connection) = handshake.map_err(|error| failed(authority, error))?;
+) -> hyper::Result<http1::SendRequest<ReplayBody<B>>> {
+    let (sender, connection) = http1::Builder::new().max_buf_size(READ_BUFFER).handshake(TokioIo::new(stream)).await?;
     tasks::spawn(async move {
         // The pending request receives the error; the end of an idle connection needs no report.
         let _ = connection.with_upgrades().await;
@@ -120,7 +120,8 @@ pub(super) async fn http2<B: RequestBody>(
         .keep_alive_while_idle(true)
         .handshake(TokioIo::new(stream))
         .await;
-    let (sender, connection) = handshake.map_err(|error| failed(authority, error))?;
+    let (sender, connection) =
+        handshake.map_err(|error| ConnectError::Handshake { authority: authority.to_owned(), source: error.into() })?;
     tasks::spawn(async move {
         let mut connection = pin!(connection);
         // The limit of the server may arrive and change at any time.
@@ -135,8 +136,4 @@ pub(super) async fn http2<B: RequestBody>(
         drop(count);
     });
     Ok(sender)
-}
-
-fn failed(authority: &str, error: hyper::Error) -> ConnectError {
-    ConnectError::Handshake { authority: authority.to_owned(), source: error.into() }
 }

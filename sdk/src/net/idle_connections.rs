@@ -10,17 +10,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
-use hyper::client::conn::http1;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
+use super::connect::ConnectionCount;
+use super::http1_connection::Http1Connection;
 use super::pool_settings::{Bounds, Ping, PoolSettings};
-use super::replay_body::ReplayBody;
 use super::shared_connections::SharedConnections;
-
-/// Counts one open connection while it is held: in the pool and for its key.
-pub(super) type ConnectionCount = (Arc<()>, Arc<()>);
 
 pub(super) struct IdleConnections<K, B> {
     pub(super) settings: PoolSettings,
@@ -43,13 +40,13 @@ struct KeyConnections<B> {
 }
 
 struct IdleConnection<B> {
-    sender: http1::SendRequest<ReplayBody<B>>,
+    sender: Http1Connection<B>,
     since: Instant,
 }
 
 /// The result of looking for an idle connection.
 pub(super) enum Reuse<B> {
-    Ready(http1::SendRequest<ReplayBody<B>>),
+    Ready(Http1Connection<B>),
     /// There are connections, but none is ready for a request yet.
     Busy,
     None,
@@ -113,12 +110,11 @@ impl<K: Copy + Eq + Hash, B> IdleConnections<K, B> {
         let mut keys = self.keys.lock();
         let Some(key) = keys.get_mut(&key) else { return Reuse::None };
         for position in (0..key.idle.len()).rev() {
-            let sender = &key.idle[position].sender;
-            if sender.is_ready() {
-                return Reuse::Ready(key.idle.remove(position).sender);
-            }
+            let sender = &mut key.idle[position].sender;
             if sender.is_closed() {
                 key.idle.remove(position);
+            } else if sender.is_ready() {
+                return Reuse::Ready(key.idle.remove(position).sender);
             }
         }
         if key.idle.is_empty() { Reuse::None } else { Reuse::Busy }
@@ -149,7 +145,7 @@ impl<K: Copy + Eq + Hash, B> IdleConnections<K, B> {
         let mut keys = self.keys.lock();
         let mut surplus = false;
         keys.retain(|_, key| {
-            key.idle.retain(|idle| !idle.sender.is_closed() && now.duration_since(idle.since) < idle_timeout);
+            key.idle.retain_mut(|idle| !idle.sender.is_closed() && now.duration_since(idle.since) < idle_timeout);
             surplus |= key.shared.as_ref().is_some_and(|shared| shared.sweep());
             !key.idle.is_empty() || key.shared.is_some() || key.is_used()
         });
@@ -164,8 +160,8 @@ impl<K: Copy + Eq + Hash, B> IdleConnections<K, B> {
 
 impl<K: Copy + Eq + Hash + Send + 'static, B: Send + 'static> IdleConnections<K, B> {
     /// Keeps a connection for the next request.
-    pub(super) fn put(self: &Arc<Self>, key: K, sender: http1::SendRequest<ReplayBody<B>>) {
-        if sender.is_closed() || self.settings.idle_timeout.is_zero() {
+    pub(super) fn put(self: &Arc<Self>, key: K, sender: Http1Connection<B>) {
+        if self.settings.idle_timeout.is_zero() {
             return;
         }
         {

@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, Waker};
 
 use bytes::{Buf, Bytes};
 use http::HeaderMap;
@@ -85,6 +85,15 @@ impl<B> ReplayBody<B> {
         Self(Content::Empty)
     }
 
+    /// Returns the body if it is buffered and has no trailers.
+    pub(super) fn whole(&self) -> Option<&[u8]> {
+        match &self.0 {
+            Content::Empty => Some(&[]),
+            Content::Buffered(Buffered { data, trailers: None }) => Some(data.as_deref().unwrap_or_default()),
+            _ => None,
+        }
+    }
+
     /// Copies the body; none when it is streamed.
     #[must_use]
     pub fn try_clone(&self) -> Option<Self> {
@@ -105,6 +114,21 @@ impl<B: Body + Unpin> ReplayBody<B> {
     pub async fn keep(self, max: usize) -> Result<Self, B::Error> {
         let mut moved = || {};
         self.keep_observed(max, &mut moved).await
+    }
+
+    /// Buffers a body of a known length of at most `max` bytes, if it is there in one piece.
+    pub(crate) fn keep_ready(&mut self, max: usize) -> Result<(), B::Error> {
+        let Content::Stream(ahead, body) = &mut self.0 else { return Ok(()) };
+        if ahead.is_empty()
+            && body.size_hint().exact().is_some_and(|length| length <= max as u64)
+            && let Poll::Ready(Some(frame)) = Pin::new(&mut *body).poll_frame(&mut Context::from_waker(Waker::noop()))
+        {
+            ahead.push_back(frame?.map_data(|mut data| data.copy_to_bytes(data.remaining())));
+            if body.is_end_stream() {
+                self.0 = Content::Buffered(join(std::mem::take(ahead)));
+            }
+        }
+        Ok(())
     }
 
     /// Buffers a body as [`Self::keep`], and reports each frame.

@@ -35,15 +35,25 @@ impl std::fmt::Debug for UpgradedStream {
 impl From<Upgraded> for UpgradedStream {
     fn from(upgraded: Upgraded) -> Self {
         match upgraded.downcast::<TokioIo<Stream>>() {
-            Ok(parts) => match parts.io.into_inner() {
-                Stream::Tcp(socket) => Self::Tcp(socket, parts.read_buf),
-                other => {
-                    let (reader, writer) = tokio::io::split(other);
-                    let ahead = std::io::Cursor::new(parts.read_buf);
-                    Self::Other(Box::pin(tokio::io::join(tokio::io::AsyncReadExt::chain(ahead, reader), writer)))
-                }
-            },
+            Ok(parts) => Self::of(parts.io.into_inner(), parts.read_buf),
             Err(upgraded) => Self::Other(Box::pin(TokioIo::new(upgraded))),
+        }
+    }
+}
+
+impl UpgradedStream {
+    fn of(stream: Stream, ahead: Bytes) -> Self {
+        match stream {
+            Stream::Tcp(socket) => Self::Tcp(socket, ahead),
+            Stream::Resumed(resumed) => {
+                let (stream, unread) = resumed.into_parts();
+                Self::of(stream, [ahead, unread].concat().into())
+            }
+            other => {
+                let (reader, writer) = tokio::io::split(other);
+                let reader = tokio::io::AsyncReadExt::chain(std::io::Cursor::new(ahead), reader);
+                Self::Other(Box::pin(tokio::io::join(reader, writer)))
+            }
         }
     }
 }
