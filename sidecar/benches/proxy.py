@@ -10,7 +10,8 @@ instance share CPU 1. All proxies run at once and are measured in turn, round by
 alike; the tables show medians. CPU is user and system time of the proxy's processes, all threads included. The sidecar follows a router
 rule, starts a trace for each request, and has its metrics and its error log on. What is not installed is left out.
 
-Tables: `http1`, `http2`, `grpc`, and `mtls`, calls over HTTP/1.1 to an instance with TLS that verifies the proxy's certificate.
+Tables: `http1`; `chunked`, the same with answers of no stated length; `http2`; `grpc`; and `mtls`, calls over HTTP/1.1 to an instance with
+TLS that verifies the proxy's certificate.
 """
 
 import argparse
@@ -29,7 +30,7 @@ import time
 import urllib.request
 
 BODY = "x" * 100
-TABLES = ["http1", "http2", "grpc", "mtls"]
+TABLES = ["http1", "chunked", "http2", "grpc", "mtls"]
 # A gRPC message: not compressed, 4 bytes long.
 MESSAGE = b"\0\0\0\0\4abcd"
 
@@ -139,10 +140,13 @@ backend web
 
 def instance(table, port, files):
     """nginx as the instance."""
-    listen = {"http1": "", "http2": "http2", "grpc": "http2", "mtls": "ssl"}[table]
+    listen = {"http1": "", "chunked": "", "http2": "http2", "grpc": "http2", "mtls": "ssl"}[table]
     answer = f"return 200 '{BODY}';"
     if table == "grpc":
         answer = f"default_type application/grpc; add_trailer grpc-status 0 always; {answer}"
+    if table == "chunked":
+        # A filter that may change the body makes its length unknown.
+        answer = f"sub_filter_types *; sub_filter y z; {answer}"
     tls = ""
     if table == "mtls":
         tls = f"ssl_certificate {files['web']}; ssl_certificate_key {files['web']}; " \
@@ -321,7 +325,7 @@ def measure(table, args, processes, registry):
     for name, port, _ in subjects:
         wait_for(name, port)
     message = processes.write("message", MESSAGE) if table == "grpc" else None
-    uses_wrk = table in ("http1", "mtls")
+    uses_wrk = table in ("http1", "chunked", "mtls")
     load = wrk if uses_wrk else lambda port, connections, seconds: h2load(port, connections, seconds, message)
     time.sleep(1)
     idle = {name: resident_kb(family(pid)) for name, _, pid in subjects if pid}

@@ -15,6 +15,7 @@ use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use callboard::http::has_header;
 use futures_util::FutureExt;
 use http::header::{CONNECTION, HeaderValue};
 use http::{Request, Response, Version};
@@ -39,6 +40,7 @@ use crate::inbound::Inbound;
 use crate::outbound::Outbound;
 use crate::proxy_protocol;
 use crate::record::Record;
+use crate::short_exchange::{self, Answering};
 use crate::socket::{BoundSocket, Listener, Socket};
 use crate::upstream::WorkerUpstream;
 use crate::worker::{Client, ShutdownPhase, Worker};
@@ -287,7 +289,7 @@ impl Worker {
             })
             .await?
         };
-        let Some((protocol, io)) = detected else { return Ok(()) };
+        let Some((protocol, mut io)) = detected else { return Ok(()) };
         if protocol == ClientProtocol::Other
             && let Some(local) = target.raw()
         {
@@ -304,10 +306,22 @@ impl Worker {
         };
         let client = Arc::new(Client { address, caller, worker: self, state: Arc::clone(&state) });
         // In a box, because hyper keeps room for the future as long as the connection is open.
-        let service = service_fn(move |request: Request<Incoming>| {
+        let begin = |client: &Arc<Client>, target: &Arc<ListenerTarget>, request: Request<RequestBody>| -> Answering {
             let (busy, is_http1) = (RequestGuard::new(&client.state), request.version() <= Version::HTTP_11);
-            let request = RequestBody::of(request, Some(&client.state));
-            Box::pin(answer(Arc::clone(&client), Arc::clone(&target), request, busy, is_http1))
+            let (client, target, request) = (Arc::clone(client), Arc::clone(target), Box::new(request));
+            // Allocated first, so that the future is built in its place and not copied.
+            let place = Box::new_uninit();
+            let answering = Box::into_pin(Box::write(place, answer(client, target, request, busy, is_http1)));
+            answering as Answering
+        };
+        let mut begun = Mutex::new(None);
+        if protocol == ClientProtocol::Http1 {
+            let begin = |request: Request<Bytes>| begin(&client, &target, request.map(RequestBody::whole));
+            *begun.get_mut() = short_exchange::serve(&mut io, &state, begin).await?;
+        }
+        let service = service_fn(move |request: Request<Incoming>| {
+            let begun = begun.lock().take();
+            begun.unwrap_or_else(|| begin(&client, &target, RequestBody::of(request, Some(&client.state))))
         });
         let ended = match protocol {
             // Anything else is answered as a malformed request.
@@ -358,7 +372,7 @@ impl Drop for Counted {
 async fn answer(
     client: Arc<Client>,
     target: Arc<ListenerTarget>,
-    mut request: Request<RequestBody>,
+    mut request: Box<Request<RequestBody>>,
     busy: RequestGuard,
     is_http1: bool,
 ) -> Result<Response<ResponseBody>, Infallible> {
@@ -390,7 +404,8 @@ async fn answer(
         response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
     }
     if let Some(record) = record {
-        let failure = response.headers().get(ERROR_HEADER).and_then(|name| Failure::named(name.as_bytes()));
+        let headers = Some(response.headers()).filter(|headers| has_header(headers, &ERROR_HEADER));
+        let failure = headers.and_then(|headers| Failure::named(headers.get(ERROR_HEADER)?.as_bytes()));
         let head = AnswerHead {
             status: response.status(),
             failure: failure.map(Failure::name),
@@ -432,13 +447,7 @@ where
 async fn drive<C: Drain>(mut connection: Pin<&mut C>, state: &ConnectionState) -> Result<(), hyper::Error> {
     let mut finishing = false;
     poll_fn(move |cx: &mut Context<'_>| {
-        let mut signal = state.signal();
-        if !state.is_registered() || signal != ShutdownSignal::Run {
-            // A task keeps its waker, so it registers only after a wake-up. A signal may arrive in between, so it is read
-            // again.
-            state.register(cx.waker());
-            signal = state.signal();
-        }
+        let signal = state.poll_signal(cx);
         if signal == ShutdownSignal::Drop {
             return Poll::Ready(Ok(()));
         }

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, Ordering};
-use std::task::Waker;
+use std::task::{Context, Waker};
 use std::time::Duration;
 
 use futures_util::task::AtomicWaker;
@@ -62,10 +62,14 @@ impl ConnectionState {
         self.registered.store(true, Ordering::Relaxed);
     }
 
-    /// Returns whether the task of the connection has to register again.
+    /// The present signal. The calling task is woken when it changes.
     #[inline]
-    pub(crate) fn is_registered(&self) -> bool {
-        self.registered.load(Ordering::Relaxed)
+    pub(crate) fn poll_signal(&self, cx: &Context<'_>) -> ShutdownSignal {
+        // A task keeps its waker, so it registers only after a wake-up.
+        if !self.registered.load(Ordering::Relaxed) || self.signal() != ShutdownSignal::Run {
+            self.register(cx.waker());
+        }
+        self.signal()
     }
 
     /// Wakes the task of the connection.

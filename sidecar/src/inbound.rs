@@ -71,7 +71,7 @@ impl Inbound {
     }
 
     /// Answers one request.
-    pub(crate) async fn call(&self, client: &Client, request: Request<RequestBody>) -> Response<ResponseBody> {
+    pub(crate) async fn call(&self, client: &Client, request: Box<Request<RequestBody>>) -> Response<ResponseBody> {
         if let Some(guard) = &self.guard {
             let caller = client.caller.as_deref().unwrap_or_default();
             if let Err(refusal) = guard.intentions.check(caller, &CallView::of(&request)) {

@@ -5,8 +5,8 @@
 //! the SDK (`callboard`).
 //!
 //! The modules in the order of a request: `accept` (listeners and connections of a `worker`), `client_io` (HTTP/1.1 or
-//! HTTP/2), `outbound` and `route` (which service the request names), `inbound` (the port
-//! in front of the local application), `directory` and `upstream` (the open services),
+//! HTTP/2), `short_exchange` (plain HTTP/1.1 without hyper), `outbound` and `route` (which service the request names),
+//! `inbound` (the port in front of the local application), `directory` and `upstream` (the open services),
 //! `forward` (to the instance and back). In addition: `registration` (the local application), `admin` (readiness,
 //! metrics, user events), `connection` (idle connections), `interim` (1xx answers), `ports` and `socket` (where
 //! clients connect), `inherited` and `handover` (ports that another
@@ -37,6 +37,7 @@ mod record;
 mod registration;
 mod route;
 mod server;
+mod short_exchange;
 mod socket;
 mod spans;
 mod stop;

@@ -62,7 +62,7 @@ impl Outbound {
     }
 
     /// Answers one request.
-    pub(crate) async fn call(&self, client: &Client, request: Request<RequestBody>) -> Response<ResponseBody> {
+    pub(crate) async fn call(&self, client: &Client, request: Box<Request<RequestBody>>) -> Response<ResponseBody> {
         let local = match self.find(&request) {
             Ok(local) => local,
             Err(error) => {
@@ -114,7 +114,7 @@ impl Outbound {
 async fn connect(
     local: Arc<WorkerUpstream>,
     client: &Client,
-    mut request: Request<RequestBody>,
+    mut request: Box<Request<RequestBody>>,
 ) -> Response<ResponseBody> {
     let hash = local.upstream.hash_of_client(client.address);
     let (server, picked) = match tcp::connect(&local, hash).await {
@@ -125,7 +125,7 @@ async fn connect(
             return failure.answer(AnswerForm::of(request.headers()), error);
         }
     };
-    let waiting = hyper::upgrade::on(&mut request);
+    let waiting = hyper::upgrade::on(&mut *request);
     let state = client.worker.connections.add(ConnectionKind::Other);
     client.worker.tasks.spawn(async move {
         let _picked = picked;

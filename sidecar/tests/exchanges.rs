@@ -12,6 +12,8 @@ mod differences;
 mod proxies;
 #[path = "exchanges/table.rs"]
 mod table;
+#[path = "exchanges/takeover.rs"]
+mod takeover;
 
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -4,6 +4,7 @@
 //! is useless to an instance. Such headers from the application or a gateway are kept. Called by `http` for each
 //! direction.
 
+use callboard::http::has_header;
 use http::header::{
     CONNECTION, CONTENT_LENGTH, COOKIE, HeaderMap, HeaderName, HeaderValue, PROXY_AUTHENTICATE, PROXY_AUTHORIZATION,
     TE, TRANSFER_ENCODING, UPGRADE,
@@ -34,6 +35,9 @@ pub(crate) fn strip_request(headers: &mut HeaderMap) -> Option<HeaderValue> {
 
 /// Removes the headers of the instance's hop. Returns the protocol that the instance upgrades to.
 pub(crate) fn strip_response(headers: &mut HeaderMap) -> Option<HeaderValue> {
+    if !has_hop_header(headers) {
+        return None;
+    }
     let upgrade = strip_connection(headers);
     headers.remove(PROXY_AUTHENTICATE);
     upgrade
@@ -41,14 +45,17 @@ pub(crate) fn strip_response(headers: &mut HeaderMap) -> Option<HeaderValue> {
 
 /// Returns whether there may be something to remove. One pass costs less than a lookup of each name.
 fn has_hop_header(headers: &HeaderMap) -> bool {
-    headers.keys().any(|name| *name == TE || *name == PROXY_AUTHORIZATION || HOP.contains(name))
+    headers.keys().any(|name| match *name {
+        CONNECTION | TE | TRANSFER_ENCODING | UPGRADE | PROXY_AUTHENTICATE | PROXY_AUTHORIZATION => true,
+        _ => *name == KEEP_ALIVE || *name == PROXY_CONNECTION,
+    })
 }
 
 /// Returns the transfer codings other than `chunked`, which are not decoded here (RFC 9112 section 6.1). Without the
 /// header that names them, the receiver could not read the body.
 #[inline]
 pub(crate) fn unsupported_coding(headers: &HeaderMap) -> Option<String> {
-    if !headers.contains_key(TRANSFER_ENCODING) {
+    if !has_header(headers, &TRANSFER_ENCODING) {
         return None;
     }
     let values = headers.get_all(TRANSFER_ENCODING).iter();
@@ -59,7 +66,7 @@ pub(crate) fn unsupported_coding(headers: &HeaderMap) -> Option<String> {
 /// Joins the cookies of an HTTP/2 request, because HTTP/1.1 has one header for them (RFC 9113 section 8.2.3).
 #[inline]
 pub(crate) fn join_cookies(headers: &mut HeaderMap) {
-    if headers.get_all(COOKIE).iter().nth(1).is_none() {
+    if headers.len() == headers.keys_len() || headers.get_all(COOKIE).iter().nth(1).is_none() {
         return;
     }
     let joined = headers.get_all(COOKIE).iter().map(HeaderValue::as_bytes).collect::<Vec<_>>().join(&b"; "[..]);

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use callboard::call::{CallError, Reason};
-use callboard::http::{UpgradedStream, UploadStalled};
+use callboard::http::{UpgradedStream, UploadStalled, has_header};
 use futures_util::FutureExt;
 use http::header::{CONNECTION, EXPECT, HeaderValue, TE, UPGRADE};
 use http::{Method, Request, Response, StatusCode, Version};
@@ -40,9 +40,8 @@ struct Exchange<'a> {
 pub(crate) fn forward<'a>(
     local: &'a Arc<WorkerUpstream>,
     client: &'a Client,
-    request: Request<RequestBody>,
+    request: Box<Request<RequestBody>>,
 ) -> impl Future<Output = Response<ResponseBody>> + Send + 'a {
-    // An async function would store the request once more.
     exchange(local, client, request).map(|mut response| {
         response.body_mut().of(&local.upstream);
         response
@@ -52,7 +51,7 @@ pub(crate) fn forward<'a>(
 async fn exchange(
     local: &Arc<WorkerUpstream>,
     client: &Client,
-    mut request: Request<RequestBody>,
+    mut request: Box<Request<RequestBody>>,
 ) -> Response<ResponseBody> {
     let (version, form) = (request.version(), AnswerForm::of(request.headers()));
     let mut exchange = Exchange { local, client, form, version, upgrade: None, asked: None };
@@ -69,7 +68,7 @@ async fn exchange(
         );
     }
     let wanted = headers::strip_request(request.headers_mut()).filter(|_| version == Version::HTTP_11);
-    exchange.upgrade = wanted.as_ref().map(|_| hyper::upgrade::on(&mut request));
+    exchange.upgrade = wanted.as_ref().map(|_| hyper::upgrade::on(&mut *request));
     let (service, to_http2) = local.http(wanted.is_some());
     if let Err(text) = target::normalize(&mut request, version, to_http2) {
         return exchange.refuse(Failure::BadRequest, text);
@@ -83,7 +82,7 @@ async fn exchange(
     }
     let hash = local.upstream.hash_of(&request, client.address);
     let started = Instant::now();
-    let result = service.send_hashed(request, hash).await;
+    let result = service.send_hashed(*request, hash).await;
     client.state.interim.end();
     match result {
         Ok(response) => {
@@ -103,7 +102,7 @@ fn prepare_http1(request: &mut Request<RequestBody>, upgrade: Option<HeaderValue
     headers::join_cookies(request.headers_mut());
     if let Some(protocol) = upgrade {
         set_upgrade(request.headers_mut(), protocol);
-    } else if request.headers().contains_key(TE) {
+    } else if has_header(request.headers(), &TE) {
         // RFC 9110 section 10.1.4: the header concerns one hop, and says so.
         request.headers_mut().insert(CONNECTION, HeaderValue::from_static("te"));
     }
@@ -142,7 +141,7 @@ impl Exchange<'_> {
         if self.version != Version::HTTP_11 {
             return;
         }
-        let expects = request.headers().contains_key(EXPECT) && !request.body().is_end_stream();
+        let expects = !request.body().is_end_stream() && request.headers().contains_key(EXPECT);
         let report = expects.then(|| {
             let (body, asked) = expectation();
             request.body_mut().wait_for(body);

@@ -20,7 +20,10 @@ use crate::record::{Ending, Record};
 use crate::upstream::{Upstream, UpstreamBody};
 
 /// A response body.
-pub(crate) struct ResponseBody {
+pub(crate) struct ResponseBody(Box<Parts>);
+
+/// In a box, because an answer is moved many times.
+struct Parts {
     kind: Kind,
     busy: Option<RequestGuard>,
     /// Whether the instance is read only while the client reads. HTTP/2 has windows for that.
@@ -29,7 +32,7 @@ pub(crate) struct ResponseBody {
     _serving: Option<Serving>,
     /// The service that was called, once it is known.
     service: Option<Arc<Upstream>>,
-    log: Option<Box<Logged>>,
+    log: Option<Logged>,
 }
 
 /// What the access log needs at the end of the body.
@@ -68,7 +71,7 @@ enum Kind {
 
 impl ResponseBody {
     fn new(kind: Kind) -> ResponseBody {
-        ResponseBody { kind, busy: None, paced: false, _serving: None, service: None, log: None }
+        ResponseBody(Box::new(Parts { kind, busy: None, paced: false, _serving: None, service: None, log: None }))
     }
 
     /// A text; an empty one has no frame.
@@ -86,31 +89,39 @@ impl ResponseBody {
         ResponseBody::new(Kind::Stream { body, pause: Pause::new(pause_max), _asked: asked })
     }
 
+    /// Returns the body of an instance if it came together with its head.
+    pub(crate) fn whole(&self) -> Option<&[u8]> {
+        match &self.0.kind {
+            Kind::Stream { body, .. } => body.whole(),
+            Kind::Text(_) => None,
+        }
+    }
+
     /// Counts the request at the inbound port until the body is dropped.
     pub(crate) fn serve(&mut self, serving: Serving) {
-        self._serving = Some(serving);
+        self.0._serving = Some(serving);
     }
 
     /// Names the service that was called.
     pub(crate) fn of(&mut self, service: &Arc<Upstream>) {
-        self.service = Some(Arc::clone(service));
+        self.0.service = Some(Arc::clone(service));
     }
 
     /// Logs the request when the body is dropped. `head` is that of the answer.
     pub(crate) fn log(&mut self, log: &Arc<AccessLog>, record: Record, head: &AnswerHead) {
-        let reason = match &self.kind {
+        let reason = match &self.0.kind {
             Kind::Text(Some(text)) if head.failure.is_some() => text.clone(),
             _ => head.grpc_message.as_ref().map_or_else(Bytes::new, |text| Bytes::copy_from_slice(text.as_bytes())),
         };
         let (status, failure) = (head.status, head.failure);
         let log = Arc::clone(log);
-        self.log = Some(Box::new(Logged { log, record, status, failure, reason, bytes: 0, ended: false }));
+        self.0.log = Some(Logged { log, record, status, failure, reason, bytes: 0, ended: false });
     }
 
     /// Counts the request as in flight until the body is dropped. With `paced`, nothing is read from the instance while
     /// the client does not take what it is sent; the connection polls the body again when it does.
     pub(crate) fn keep(&mut self, busy: RequestGuard, paced: bool) {
-        (self.busy, self.paced) = (Some(busy), paced);
+        (self.0.busy, self.0.paced) = (Some(busy), paced);
     }
 }
 
@@ -120,7 +131,7 @@ impl http_body::Body for ResponseBody {
 
     #[inline]
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
-        let this = &mut *self;
+        let this = &mut *self.0;
         if this.paced && this.busy.as_ref().is_some_and(RequestGuard::is_blocked) {
             return Poll::Pending;
         }
@@ -149,7 +160,7 @@ impl http_body::Body for ResponseBody {
 
     #[inline]
     fn is_end_stream(&self) -> bool {
-        match &self.kind {
+        match &self.0.kind {
             Kind::Text(text) => text.is_none(),
             Kind::Stream { body, .. } => body.is_end_stream(),
         }
@@ -157,7 +168,7 @@ impl http_body::Body for ResponseBody {
 
     #[inline]
     fn size_hint(&self) -> SizeHint {
-        match &self.kind {
+        match &self.0.kind {
             Kind::Text(text) => SizeHint::with_exact(text.as_ref().map_or(0, Bytes::len) as u64),
             Kind::Stream { body, .. } => body.size_hint(),
         }
@@ -166,16 +177,16 @@ impl http_body::Body for ResponseBody {
 
 impl Drop for ResponseBody {
     fn drop(&mut self) {
-        let Some(logged) = self.log.take() else { return };
-        let Logged { log, record, status, failure, reason, bytes, ended } = *logged;
+        let Some(logged) = self.0.log.take() else { return };
+        let Logged { log, record, status, failure, reason, bytes, ended } = logged;
         let complete = ended || self.is_end_stream();
-        let instance = match &self.kind {
+        let instance = match &self.0.kind {
             Kind::Text(_) => None,
             Kind::Stream { body, .. } => Some((body.endpoint().id(), body.endpoint().authority())),
         };
         let reason = String::from_utf8_lossy(&reason);
         let ending = Ending {
-            service: self.service.as_ref().map_or("-", |service| &service.label),
+            service: self.0.service.as_ref().map_or("-", |service| &service.label),
             instance,
             status,
             failure: failure.map(|kind| (kind, &*reason)),

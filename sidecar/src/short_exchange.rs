@@ -1,0 +1,84 @@
+//! Serves an HTTP/1.1 connection without hyper, for as long as its requests and answers are short: one piece each, in the
+//! plainest form.
+//!
+//! At anything else hyper takes the connection over, for good: another message, bytes or a close while a request is in
+//! flight, or the signal to finish. So this module decides nothing about HTTP. Called by `accept`.
+
+use std::convert::Infallible;
+use std::future::{Future, poll_fn};
+use std::io;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+
+use bytes::Bytes;
+use callboard::http::{encode_response, parse_request};
+use http::{Request, Response};
+use http_body::Body as _;
+use hyper::rt::Write as _;
+
+use crate::client_io::ClientIo;
+use crate::connection::{ConnectionState, ShutdownSignal};
+use crate::forward::response_body::ResponseBody;
+
+/// What hyper reads in place of a request that is being answered already.
+const STAND_IN: &[u8] = b"GET / HTTP/1.1\r\n\r\n";
+
+/// The answer to a request.
+pub(crate) type Answering = Pin<Box<dyn Future<Output = Result<Response<ResponseBody>, Infallible>> + Send>>;
+
+/// Answers short requests until hyper has to go on. Returns the answer to the first request that hyper will read, if it
+/// was begun here.
+pub(crate) async fn serve(
+    io: &mut ClientIo,
+    state: &ConnectionState,
+    answer: impl Fn(Request<Bytes>) -> Answering,
+) -> io::Result<Option<Answering>> {
+    loop {
+        let message = poll_fn(|cx| poll_interruption(io, state, cx)).await?;
+        let Some(request) = parse_request(&message) else {
+            io.unread(&[&message]);
+            return Ok(None);
+        };
+        let mut answering = answer(request);
+        let answered = poll_fn(|cx| match answering.as_mut().poll(cx) {
+            Poll::Ready(Ok(response)) => Poll::Ready(io::Result::Ok(Ok(response))),
+            Poll::Pending => poll_interruption(io, state, cx).map_ok(Err),
+        });
+        let (encoded, mut response) = match answered.await? {
+            Ok(response) => (response.body().whole().and_then(|body| encode_response(&response, body)), response),
+            Err(bytes) => {
+                io.unread(&[STAND_IN, &bytes]);
+                return Ok(Some(answering));
+            }
+        };
+        drop(answering);
+        let Some(encoded) = encoded.filter(|_| state.signal() == ShutdownSignal::Run) else {
+            io.unread(&[STAND_IN]);
+            return Ok(Some(Box::pin(std::future::ready(Ok(response)))));
+        };
+        let mut rest = &encoded[..];
+        poll_fn(|cx| {
+            // The end of the body returns the instance's connection, and is what the access log counts.
+            let _ = Pin::new(response.body_mut()).poll_frame(cx);
+            if state.poll_signal(cx) == ShutdownSignal::Drop {
+                return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
+            }
+            while !rest.is_empty() {
+                match ready!(Pin::new(&mut *io).poll_write(cx, rest))? {
+                    0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
+                    written => rest = &rest[written..],
+                }
+            }
+            Pin::new(&mut *io).poll_flush(cx)
+        })
+        .await?;
+    }
+}
+
+/// The next bytes of the client; none if it has closed or the connection is to end.
+fn poll_interruption(io: &mut ClientIo, state: &ConnectionState, cx: &mut Context<'_>) -> Poll<io::Result<Bytes>> {
+    match state.poll_signal(cx) {
+        ShutdownSignal::Run => io.poll_bytes(cx),
+        ShutdownSignal::Finish | ShutdownSignal::Drop => Poll::Ready(Ok(Bytes::new())),
+    }
+}
