@@ -16,6 +16,11 @@ mod error {
     }
 }
 
+/// Messages do not depend on the runtime.
+mod runtime {
+    pub(crate) use openraft::impls::TokioRuntime as Runtime;
+}
+
 use libfuzzer_sys::fuzz_target;
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
