@@ -12,18 +12,12 @@ pub const VALUE_MAX: usize = 512 * 1024;
 /// The longest key, in bytes.
 pub const KEY_MAX: usize = 4 * 1024;
 
-/// In postcard and JSON the result is that of serde's default, a list of numbers, which takes much longer to write.
-fn in_one_piece<S: serde::Serializer>(value: &[u8], to: S) -> Result<S::Ok, S::Error> {
-    to.serialize_bytes(value)
-}
-
 /// A stored key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KvEntry {
     /// The key: any text. Slashes have no meaning to the store.
     pub key: Text,
     /// The value, any bytes.
-    #[serde(serialize_with = "in_one_piece")]
     pub value: Arc<[u8]>,
     /// A number for use by clients.
     pub flags: u64,

@@ -11,9 +11,9 @@ use callboard_proto::kv::KvEntry;
 use callboard_proto::session::SessionRow;
 use callboard_proto::text::Text;
 use callboard_proto::{Check, Index, Instance, Node, NodeName, ServiceName};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 
-use super::command::{Hidden, NEWEST_COMMANDS, QueryBody};
+use super::command::{Hidden, NEWEST_COMMANDS, QueryBody, value_bytes};
 use super::state::Registry;
 use super::table::{
     AclRows, AclTables, AutopilotRow, ConfigRow, ConnectTable, CoordinateRows, CoordinateTable, KvKey, MeshRows,
@@ -54,6 +54,7 @@ struct CheckpointV1 {
     instances: Vec<(NodeName, Arc<Instance>)>,
     services: Vec<(ServiceName, Index)>,
     checks: Vec<Arc<Check>>,
+    #[serde(serialize_with = "serialize_keys")]
     kv: Vec<Arc<KvEntry>>,
     tombstones: Vec<(Text, Index)>,
     tombstones_floor: Index,
@@ -69,6 +70,17 @@ struct CheckpointV1 {
     autopilot: Option<AutopilotRow>,
     coordinates: CoordinateRows,
     mesh: MeshRows,
+}
+
+/// Writes the same bytes as serde's default, but each value in one piece.
+fn serialize_keys<S: Serializer>(entries: &[Arc<KvEntry>], to: S) -> Result<S::Ok, S::Error> {
+    #[derive(Serialize)]
+    struct Value<'a>(#[serde(serialize_with = "value_bytes::serialize")] &'a [u8]);
+
+    to.collect_seq(entries.iter().map(|entry| {
+        let KvEntry { key, value, flags, session, lock_index, created, modified } = &**entry;
+        (key, Value(value), flags, session, lock_index, created, modified)
+    }))
 }
 
 impl CheckpointV1 {

@@ -14,7 +14,7 @@ mod registration;
 mod release;
 mod restore;
 mod txn;
-mod value_bytes;
+pub(super) mod value_bytes;
 mod write;
 
 pub use acl::{AclCommand, AclRefusal, NewTokens, Write};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde::{Deserialize as _, Deserializer, Serializer};
 
-pub(super) fn serialize<S: Serializer>(value: &[u8], to: S) -> Result<S::Ok, S::Error> {
+pub(in crate::registry) fn serialize<S: Serializer>(value: &[u8], to: S) -> Result<S::Ok, S::Error> {
     to.serialize_bytes(value)
 }
 
