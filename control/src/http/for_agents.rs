@@ -40,10 +40,10 @@ impl AccessControl for Api {
         }
         let token = agent.token.clone().unwrap_or_else(|| Secret::new(ANONYMOUS_SECRET));
         let call = Call {
-            route_index: 0,
-            target: "",
             api: self,
             route: "",
+            route_index: 0,
+            target: "",
             rest: "",
             params: Params::parse("").map_err(|error| error.to_string())?,
             query: "",

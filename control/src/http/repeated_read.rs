@@ -20,8 +20,8 @@ use super::request::Call;
 use super::response_body::ResponseBody;
 use crate::acl::Secret;
 
-/// The largest body that is kept, in bytes. Sending a larger one costs much more than parsing its request.
-const BODY_MAX: usize = 32 << 10;
+/// The most bytes of target and body together that are kept. Sending more costs much more than parsing a request.
+const BYTES_MAX: usize = 32 << 10;
 
 /// The response to a kept read; `None` if the state or the caller's permissions have changed.
 pub(super) async fn answer(
@@ -73,7 +73,9 @@ pub(super) async fn read(
     let (key, index) = (kept.key(call.target, call.token.as_ref()), question.index(registry));
     if let ResponseBody::Whole(body) = response.body()
         && response.status() == StatusCode::OK
-        && body.len() <= BODY_MAX
+        && call.target.len() + body.len() <= BYTES_MAX
+        // A compiled filter may be much larger than its text.
+        && options.filter.is_none()
         && kept.is_repeated(key, index)
         && let Some(question) = question.for_stream()
     {
