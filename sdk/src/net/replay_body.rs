@@ -119,14 +119,16 @@ impl<B: Body + Unpin> ReplayBody<B> {
     /// Buffers a body of a known length of at most `max` bytes, if it is there in one piece.
     pub(crate) fn keep_ready(&mut self, max: usize) -> Result<(), B::Error> {
         let Content::Stream(ahead, body) = &mut self.0 else { return Ok(()) };
-        if ahead.is_empty()
-            && body.size_hint().exact().is_some_and(|length| length <= max as u64)
-            && let Poll::Ready(Some(frame)) = Pin::new(&mut *body).poll_frame(&mut Context::from_waker(Waker::noop()))
-        {
-            ahead.push_back(frame?.map_data(|mut data| data.copy_to_bytes(data.remaining())));
-            if body.is_end_stream() {
-                self.0 = Content::Buffered(join(std::mem::take(ahead)));
-            }
+        if !ahead.is_empty() || body.size_hint().exact().is_none_or(|length| length > max as u64) {
+            return Ok(());
+        }
+        let Poll::Ready(frame) = Pin::new(&mut *body).poll_frame(&mut Context::from_waker(Waker::noop()))? else {
+            return Ok(());
+        };
+        let has_ended = frame.is_none() || body.is_end_stream();
+        ahead.extend(frame.map(|frame| frame.map_data(|mut data| data.copy_to_bytes(data.remaining()))));
+        if has_ended {
+            self.0 = Content::Buffered(join(std::mem::take(ahead)));
         }
         Ok(())
     }
