@@ -9,7 +9,7 @@
 //! | `membership` | adds, promotes and removes members |
 //! | [`machine`] | the interface of the state that entries are applied to |
 //! | `state` | applies committed entries, restores and checkpoints the machine |
-//! | `log` | entries, vote and committed position: the newest in memory, all of them in append-only files written by one thread |
+//! | `log` | entries, vote and committed position: the newest in memory, all of them in append-only files |
 //! | `checkpoint` | checkpoint files: format, checksum, retention, which one a restart loads |
 //! | `data_dir` | the lock of the data folder and the file names in it |
 //! | [`folder`] | access to files, which a simulation replaces |

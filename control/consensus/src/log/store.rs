@@ -1,6 +1,6 @@
 //! The log as the consensus engine sees it.
 //!
-//! An appended entry is readable when `append` returns, and reported durable by the log thread after its fsync. A vote
+//! An appended entry is readable when `append` returns, and reported durable by `disk` after its fsync. A vote
 //! is durable before it is answered. `maintenance` decides when to purge, `disk` writes.
 
 use std::fmt::Debug;
