@@ -99,7 +99,7 @@ pub mod http {
     #[doc(hidden)]
     pub use crate::{
         net::{
-            Bounds, PooledConnection, SHORT_MAX, SendError, discard, encode_response, has_header, parse_request,
+            Bounds, PooledConnection, Relay, SHORT_MAX, SendError, discard, find_header, has_header, parse_request,
             poll_write_joined,
         },
         registry::{Transport, TransportSettings},

@@ -34,8 +34,8 @@ use crate::forward::answer::{ERROR_HEADER, GRPC_MESSAGE};
 use crate::forward::failure::Failure;
 use crate::forward::request_body::RequestBody;
 use crate::forward::response_body::{AnswerHead, ResponseBody};
-use crate::forward::trace::Span;
-use crate::forward::{http as forward_http, tcp, trace};
+use crate::forward::trace::{Parent, Span};
+use crate::forward::{http as forward_http, tcp};
 use crate::inbound::Inbound;
 use crate::outbound::Outbound;
 use crate::proxy_protocol;
@@ -376,17 +376,15 @@ async fn answer(
     busy: RequestGuard,
     is_http1: bool,
 ) -> Result<Response<ResponseBody>, Infallible> {
-    if let Some(share) = client.worker.trace_sample {
-        trace::start(request.headers_mut(), share);
-    }
     let log = &client.worker.log;
-    let span = log.spans.as_ref().and_then(|_| Span::begin(request.headers_mut()));
+    let mut trace = Parent::of(request.headers(), client.worker.trace_sample);
+    let span = log.spans.as_ref().and_then(|_| Span::begin(trace.as_mut()?, request.headers_mut()));
     let record = log.is_on().then(|| Record {
         client: client.address,
         caller: client.caller.clone(),
         method: request.method().clone(),
         target: request.uri().path_and_query().cloned(),
-        trace: request.headers().get(trace::PARENT).cloned(),
+        trace: trace.clone(),
         begun: Instant::now(),
         span,
     });
@@ -394,10 +392,10 @@ async fn answer(
         ListenerTarget::Upstream(local) => {
             let local = Arc::clone(&local.read());
             local.wait_until_discovered().await;
-            forward_http::forward(&local, &client, request).await
+            forward_http::forward(&local, &client, request, trace.as_ref()).await
         }
-        ListenerTarget::Outbound(outbound) => outbound.call(&client, request).await,
-        ListenerTarget::Inbound(inbound) => inbound.call(&client, request).await,
+        ListenerTarget::Outbound(outbound) => outbound.call(&client, request, trace.as_ref()).await,
+        ListenerTarget::Inbound(inbound) => inbound.call(&client, request, trace.as_ref()).await,
     };
     if is_http1 && client.worker.draining.load(Relaxed) && !response.headers().contains_key(CONNECTION) {
         // hyper closes the connection after this header, and the client does not reuse it.

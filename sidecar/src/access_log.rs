@@ -181,7 +181,7 @@ impl Line {
     }
 
     fn trace_id(&self) -> Option<&str> {
-        self.record.trace.as_ref()?.to_str().ok()?.split('-').nth(1)
+        str::from_utf8(self.record.trace.as_ref()?.as_bytes()).ok().filter(|text| text.is_ascii())?.split('-').nth(1)
     }
 
     fn text(&self) -> String {

@@ -20,6 +20,7 @@ use crate::forward::failure::Failure;
 use crate::forward::http as forward_http;
 use crate::forward::request_body::RequestBody;
 use crate::forward::response_body::ResponseBody;
+use crate::forward::trace::Parent;
 use crate::socket::Socket;
 use crate::upstream::WorkerUpstream;
 use crate::worker::Client;
@@ -71,7 +72,12 @@ impl Inbound {
     }
 
     /// Answers one request.
-    pub(crate) async fn call(&self, client: &Client, request: Box<Request<RequestBody>>) -> Response<ResponseBody> {
+    pub(crate) async fn call(
+        &self,
+        client: &Client,
+        request: Box<Request<RequestBody>>,
+        trace: Option<&Parent>,
+    ) -> Response<ResponseBody> {
         if let Some(guard) = &self.guard {
             let caller = client.caller.as_deref().unwrap_or_default();
             if let Err(refusal) = guard.intentions.check(caller, &CallView::of(&request)) {
@@ -86,7 +92,7 @@ impl Inbound {
         let Some(mut serving) = self.reporter.begin_within(max) else {
             return self.refuse(bound, max, AnswerForm::of(request.headers()));
         };
-        let mut response = forward_http::forward(&self.application, client, request).await;
+        let mut response = forward_http::forward(&self.application, client, request, trace).await;
         if response.status().is_server_error() {
             serving.fail();
         }

@@ -19,6 +19,7 @@ use crate::forward::answer::AnswerForm;
 use crate::forward::failure::Failure;
 use crate::forward::request_body::RequestBody;
 use crate::forward::response_body::ResponseBody;
+use crate::forward::trace::Parent;
 use crate::forward::{http as forward_http, tcp};
 use crate::route::{self, RouteError};
 use crate::socket::Socket;
@@ -62,7 +63,12 @@ impl Outbound {
     }
 
     /// Answers one request.
-    pub(crate) async fn call(&self, client: &Client, request: Box<Request<RequestBody>>) -> Response<ResponseBody> {
+    pub(crate) async fn call(
+        &self,
+        client: &Client,
+        request: Box<Request<RequestBody>>,
+        trace: Option<&Parent>,
+    ) -> Response<ResponseBody> {
         let local = match self.find(&request) {
             Ok(local) => local,
             Err(error) => {
@@ -76,7 +82,7 @@ impl Outbound {
         if request.method() == Method::CONNECT {
             return connect(local, client, request).await;
         }
-        forward_http::forward(&local, client, request).await
+        forward_http::forward(&local, client, request, trace).await
     }
 
     /// Finds the upstream that a request names.

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use http::uri::PathAndQuery;
-use http::{HeaderValue, Method, StatusCode};
+use http::{Method, StatusCode};
 
-use crate::forward::trace::Span;
+use crate::forward::trace::{Parent, Span};
 
 /// What is known of a request before its answer.
 pub(crate) struct Record {
@@ -16,8 +16,7 @@ pub(crate) struct Record {
     pub(crate) caller: Option<Arc<str>>,
     pub(crate) method: Method,
     pub(crate) target: Option<PathAndQuery>,
-    /// The `traceparent` header.
-    pub(crate) trace: Option<HeaderValue>,
+    pub(crate) trace: Option<Parent>,
     pub(crate) begun: Instant,
     /// Its place in a sampled trace.
     pub(crate) span: Option<Span>,

@@ -11,9 +11,10 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
-use callboard::http::{encode_response, parse_request};
+use callboard::http::parse_request;
+use futures_util::TryFutureExt as _;
+use http::response::Parts;
 use http::{Request, Response};
-use http_body::Body as _;
 use hyper::rt::Write as _;
 
 use crate::client_io::ClientIo;
@@ -44,22 +45,20 @@ pub(crate) async fn serve(
             Poll::Ready(Ok(response)) => Poll::Ready(io::Result::Ok(Ok(response))),
             Poll::Pending => poll_interruption(io, state, cx).map_ok(Err),
         });
-        let (encoded, mut response) = match answered.await? {
-            Ok(response) => (response.body().whole().and_then(|body| encode_response(&response, body)), response),
+        let (head, mut body) = match answered.await? {
+            Ok(response) => response.into_parts(),
             Err(bytes) => {
                 io.unread(&[STAND_IN, &bytes]);
-                return Ok(Some(answering));
+                return Ok(Some(Box::pin(answering.map_ok(|response| decoded(response.into_parts())))));
             }
         };
         drop(answering);
-        let Some(encoded) = encoded.filter(|_| state.signal() == ShutdownSignal::Run) else {
+        let Some(encoded) = (state.signal() == ShutdownSignal::Run).then(|| body.take_message(&head)).flatten() else {
             io.unread(&[STAND_IN]);
-            return Ok(Some(Box::pin(std::future::ready(Ok(response)))));
+            return Ok(Some(Box::pin(std::future::ready(Ok(decoded((head, body)))))));
         };
         let mut rest = &encoded[..];
         poll_fn(|cx| {
-            // The end of the body returns the instance's connection, and is what the access log counts.
-            let _ = Pin::new(response.body_mut()).poll_frame(cx);
             if state.poll_signal(cx) == ShutdownSignal::Drop {
                 return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
             }
@@ -73,6 +72,12 @@ pub(crate) async fn serve(
         })
         .await?;
     }
+}
+
+/// An answer as hyper needs it.
+fn decoded((mut head, mut body): (Parts, ResponseBody)) -> Response<ResponseBody> {
+    body.decode(&mut head);
+    Response::from_parts(head, body)
 }
 
 /// The next bytes of the client; none if it has closed or the connection is to end.

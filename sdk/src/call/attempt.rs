@@ -19,13 +19,14 @@ use crate::endpoint::{EndpointKey, Outcome};
 use crate::error::{Attempt, Cause, Reason};
 use crate::load;
 use crate::net::{
-    Bounds, ConnectError, Pool, PooledConnection, Protocol, ReceivedBody, ReplayBody, RequestBody, Upload,
+    Bounds, ConnectError, Pool, PooledConnection, Protocol, ReceivedBody, Relay, ReplayBody, RequestBody, Upload,
     UploadStalled,
 };
 
 /// What all attempts of a call share.
 pub(super) struct AttemptSettings<'a, B> {
     pub(super) pool: &'a Pool<EndpointKey, B>,
+    pub(super) relay: &'a Relay<'a>,
     pub(super) bounds: Bounds,
     pub(super) classifier: ResponseClassifier,
     /// Whether the application set no `Host`, so that it changes with the endpoint.
@@ -106,7 +107,10 @@ async fn within<F: Future>(limit: Option<TimeLimit>, work: Pin<&mut F>) -> Resul
 }
 
 fn earlier(first: Option<TimeLimit>, second: Option<TimeLimit>) -> Option<TimeLimit> {
-    [first, second].into_iter().flatten().min_by_key(|limit| limit.at)
+    match (first, second) {
+        (Some(one), Some(other)) if other.at < one.at => second,
+        _ => first.or(second),
+    }
 }
 
 impl<B: RequestBody> AttemptSettings<'_, B> {
@@ -162,7 +166,7 @@ impl<B: RequestBody> AttemptSettings<'_, B> {
             }
             // An HTTP/2 server may refuse any request without having processed it.
             let refusable = connection.protocol() == Protocol::Http2;
-            let (short, is_reused) = (connection.encode_short(&sent), connection.is_reused());
+            let (short, is_reused) = (connection.encode_short(&sent, self.relay), connection.is_reused());
             let (mut sent, copy) = match short {
                 // A short request is not consumed.
                 Some(_) => (None, Some(sent)),
@@ -179,8 +183,13 @@ impl<B: RequestBody> AttemptSettings<'_, B> {
                 let short = short.as_deref().zip(copy.as_ref().map(|copy| copy.extensions()));
                 let mut sending = pin!(async {
                     match (sent, short) {
-                        (Some(sent), _) => Ok(connection.send(*sent).await?.map(ReceivedBody::Streamed)),
-                        (None, Some((message, extensions))) => connection.send_short(message, extensions).await,
+                        (Some(mut sent), _) => {
+                            self.relay.complete(&mut sent);
+                            Ok(connection.send(*sent).await?.map(ReceivedBody::Streamed))
+                        }
+                        (None, Some((message, extensions))) => {
+                            connection.send_short(message, extensions, self.relay).await
+                        }
                         (None, None) => unreachable!("a request is either short or sent as it is"),
                     }
                 });

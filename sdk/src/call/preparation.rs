@@ -16,7 +16,7 @@ use super::stats::CallStats;
 use super::upstream::CallTarget;
 use crate::balance::PickRequest;
 use crate::error::{CallError, Cause, Reason};
-use crate::net::{Protocol, ReplayBody, RequestBody, SHORT_MAX};
+use crate::net::{Protocol, Relay, ReplayBody, RequestBody, SHORT_MAX};
 use crate::retry::{ATTEMPT, Advice, RetryBudget, is_retry};
 
 /// A call that has not been sent yet.
@@ -24,6 +24,7 @@ pub(super) struct PendingCall<'a, B> {
     pub(super) request: BoxedRequest<B>,
     /// The hash for consistent hashing.
     pub(super) hash: Option<u64>,
+    pub(super) relay: &'a Relay<'a>,
     pub(super) begun: Instant,
     pub(super) budget: &'a RetryBudget,
     pub(super) stats: &'a CallStats,
@@ -77,6 +78,7 @@ impl<'a, B: RequestBody> PendingCall<'a, B> {
         }
         let settings = AttemptSettings {
             pool: &target.upstream.pool,
+            relay: self.relay,
             bounds: target.bounds(),
             classifier: target.classifier,
             sets_host,

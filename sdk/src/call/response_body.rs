@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
-use http::HeaderMap;
+use http::{HeaderMap, response};
 use http_body::{Body, Frame, SizeHint};
 use http_body_util::{BodyExt, Collected};
 
@@ -86,14 +86,18 @@ impl<B: RequestBody> ResponseBody<B> {
         self.0.member.endpoint()
     }
 
-    /// Returns the unread body if it came together with the head.
+    /// Takes the unread response as an HTTP/1.1 message, if that is short. The body has ended then.
     #[doc(hidden)]
-    #[must_use]
-    pub fn whole(&self) -> Option<&[u8]> {
-        match &self.0.incoming {
-            ReceivedBody::Whole(bytes) => Some(bytes),
-            ReceivedBody::Streamed(_) => None,
-        }
+    pub fn take_message(&mut self, head: &response::Parts) -> Option<Vec<u8>> {
+        let message = self.0.incoming.take_message(head)?;
+        self.0.finish();
+        Some(message)
+    }
+
+    /// Adds the headers to the head that [`crate::net::Relay::keeps_encoded`] has left out.
+    #[doc(hidden)]
+    pub fn decode(&mut self, head: &mut response::Parts) {
+        self.0.incoming.decode(head);
     }
 }
 

@@ -29,7 +29,7 @@ use super::upstream::{CallTarget, Upstream};
 use crate::balance::{Balancer, PickRequest, hash};
 use crate::endpoint::EndpointKey;
 use crate::error::{CallError, Error, Reason};
-use crate::net::{Pool, RequestBody};
+use crate::net::{Pool, Relay, RequestBody};
 use crate::retry::RetryBudget;
 use crate::route::CallView;
 
@@ -210,13 +210,25 @@ impl<B: RequestBody> HttpService<B> {
         request: Request<B>,
         hash: Option<u64>,
     ) -> impl Future<Output = Result<Response<ResponseBody<B>>, Box<CallError>>> {
-        self.send_boxed(boxed(request), hash)
+        self.send_boxed(boxed(request), hash, &Relay::NONE)
+    }
+
+    /// Sends a request as [`Self::send_hashed`], for a proxy.
+    #[doc(hidden)]
+    pub fn relay(
+        &self,
+        request: Request<B>,
+        hash: Option<u64>,
+        relay: &Relay<'_>,
+    ) -> impl Future<Output = Result<Response<ResponseBody<B>>, Box<CallError>>> {
+        self.send_boxed(boxed(request), hash, relay)
     }
 
     async fn send_boxed(
         &self,
         request: BoxedRequest<B>,
         hash: Option<u64>,
+        relay: &Relay<'_>,
     ) -> Result<Response<ResponseBody<B>>, Box<CallError>> {
         let shared = &*self.shared;
         shared.stats.begin();
@@ -225,7 +237,7 @@ impl<B: RequestBody> HttpService<B> {
         }
         let (budget, stats) = (&*shared.budget, &*shared.stats);
         let begun = Instant::now();
-        let call = PendingCall { request, hash, begun, budget, stats };
+        let call = PendingCall { request, hash, relay, begun, budget, stats };
         let result = match shared.rules.as_ref().and_then(|rules| rules.resolved()) {
             None => {
                 let target = shared.default_target();
@@ -308,7 +320,12 @@ impl<B: RequestBody> Shared<B> {
         let connections = rule.connections_max.unwrap_or(u32::MAX);
         target.breaker.connections_max = target.breaker.connections_max.min(connections);
         let mut response = call.prepare(&target)?.run().await?;
-        chosen.change_response(response.headers_mut());
+        if chosen.changes_response() {
+            let (mut head, mut body) = response.into_parts();
+            body.decode(&mut head);
+            chosen.change_response(&mut head.headers);
+            response = Response::from_parts(head, body);
+        }
         Ok(response)
     }
 

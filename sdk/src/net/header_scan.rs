@@ -1,6 +1,6 @@
 //! Looks for headers that most messages do not have.
 
-use http::{HeaderMap, HeaderName};
+use http::{HeaderMap, HeaderName, HeaderValue};
 
 /// Up to this many headers, comparing all names costs less than hashing one.
 const SCAN_MAX: usize = 12;
@@ -10,4 +10,11 @@ const SCAN_MAX: usize = 12;
 #[must_use]
 pub fn has_header(headers: &HeaderMap, name: &HeaderName) -> bool {
     if headers.keys_len() <= SCAN_MAX { headers.keys().any(|key| key == name) } else { headers.contains_key(name) }
+}
+
+/// As [`HeaderMap::get`].
+#[inline]
+#[must_use]
+pub fn find_header<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Option<&'a HeaderValue> {
+    if has_header(headers, name) { headers.get(name) } else { None }
 }

@@ -17,7 +17,9 @@ use tokio::io::{AsyncRead as _, AsyncWriteExt as _, ReadBuf};
 
 use super::connect::{self, ConnectionCount};
 use super::dialer::Stream;
+use super::encoded_response::EncodedResponse;
 use super::received_body::ReceivedBody;
+use super::relay::Relay;
 use super::replay_body::ReplayBody;
 use super::request_body::RequestBody;
 use super::resumed::Resumed;
@@ -72,37 +74,50 @@ impl<B: RequestBody> Http1Connection<B> {
         &mut self,
         message: &[u8],
         extensions: &http::Extensions,
+        relay: &Relay<'_>,
     ) -> hyper::Result<Response<ReceivedBody>> {
         // Taken out, so that a cancelled request closes the connection.
         let mut direct = self.direct.take().expect("only a direct connection is given short requests");
-        let read = exchange(&mut direct.0, message).await;
-        if let Some(response) = read.as_ref().ok().and_then(parse_response) {
-            self.direct = Some(direct);
-            return Ok(response.map(ReceivedBody::Whole));
-        }
+        let read = match exchange(&mut direct.0, message, relay.keeps_encoded).await {
+            Ok(Ok(response)) => {
+                self.direct = Some(direct);
+                return Ok(response);
+            }
+            Ok(Err(bytes)) => Ok(bytes),
+            Err(error) => Err(error),
+        };
         let (stream, count) = *direct;
         self.direct = Some(Box::new((Stream::Resumed(Box::new(Resumed::new(stream, read))), count)));
-        Ok(Box::pin(self.resume(extensions)).await?.map(ReceivedBody::Streamed))
+        Ok(Box::pin(self.resume(extensions, relay)).await?.map(ReceivedBody::Streamed))
     }
 
     /// Has hyper read a response. It needs a request for that, which is not sent.
-    async fn resume(&mut self, extensions: &http::Extensions) -> hyper::Result<Response<Incoming>> {
+    async fn resume(&mut self, extensions: &http::Extensions, relay: &Relay<'_>) -> hyper::Result<Response<Incoming>> {
         let mut stand_in = Request::new(ReplayBody::empty());
         // The caller may observe 1xx responses.
         stand_in.extensions_mut().clone_from(extensions);
+        relay.complete(&mut stand_in);
         self.driven().await?.send_request(stand_in).await
     }
 }
 
-/// Writes a message and returns the first bytes of the response.
-async fn exchange(stream: &mut Stream, message: &[u8]) -> io::Result<Bytes> {
+/// Writes a message. Returns the response if it is short, or else its first bytes.
+async fn exchange(
+    stream: &mut Stream,
+    message: &[u8],
+    keeps_encoded: bool,
+) -> io::Result<Result<Response<ReceivedBody>, Bytes>> {
     stream.write_all(message).await?;
     stream.flush().await?;
     poll_fn(|cx| {
         let mut buffer = [MaybeUninit::uninit(); SHORT_MAX];
         let mut buffer = ReadBuf::uninit(&mut buffer);
         ready!(Pin::new(&mut *stream).poll_read(cx, &mut buffer))?;
-        Poll::Ready(Ok(Bytes::copy_from_slice(buffer.filled())))
+        if keeps_encoded && let Some(response) = EncodedResponse::parse(buffer.filled()) {
+            return Poll::Ready(Ok(Ok(response.map(ReceivedBody::Encoded))));
+        }
+        let bytes = Bytes::copy_from_slice(buffer.filled());
+        Poll::Ready(Ok(parse_response(&bytes).map(|response| response.map(ReceivedBody::Whole)).ok_or(bytes)))
     })
     .await
 }

@@ -5,7 +5,7 @@
 //! [`super::PooledConnection`].
 
 use std::collections::HashMap;
-use std::hash::Hash;
+use std::hash::{BuildHasherDefault, Hash, Hasher};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
@@ -22,12 +22,26 @@ use super::shared_connections::SharedConnections;
 pub(super) struct IdleConnections<K, B> {
     pub(super) settings: PoolSettings,
     pub(super) ping: Ping,
-    keys: Mutex<HashMap<K, KeyConnections<B>>>,
+    keys: Mutex<HashMap<K, KeyConnections<B>, BuildHasherDefault<KeyHasher>>>,
     // `strong_count - 1` is the number of open connections.
     open: Arc<()>,
     sweeping: AtomicBool,
     dropped: CancellationToken,
     _drop_guard: DropGuard,
+}
+
+/// Each call hashes its key twice. Keys are numbers of this process, so the hash need not resist chosen ones.
+#[derive(Default)]
+struct KeyHasher(u64);
+
+impl Hasher for KeyHasher {
+    fn write(&mut self, bytes: &[u8]) {
+        self.0 = bytes.iter().fold(self.0, |hash, byte| (hash ^ u64::from(*byte)).wrapping_mul(0x9e37_79b9_7f4a_7c15));
+    }
+
+    fn finish(&self) -> u64 {
+        self.0 ^ (self.0 >> 32)
+    }
 }
 
 struct KeyConnections<B> {
@@ -70,7 +84,7 @@ impl<K: Copy + Eq + Hash, B> IdleConnections<K, B> {
         Self {
             settings,
             ping,
-            keys: Mutex::new(HashMap::new()),
+            keys: Mutex::default(),
             open: Arc::new(()),
             sweeping: AtomicBool::new(false),
             _drop_guard: dropped.clone().drop_guard(),

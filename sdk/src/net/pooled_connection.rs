@@ -12,6 +12,7 @@ use super::http1_connection::Http1Connection;
 use super::idle_connections::IdleConnections;
 use super::pool_settings::Protocol;
 use super::received_body::ReceivedBody;
+use super::relay::Relay;
 use super::replay_body::ReplayBody;
 use super::request_body::RequestBody;
 use super::shared_connections::Stream;
@@ -76,9 +77,11 @@ impl<K: Copy + Eq + Hash + Send + 'static, B: RequestBody> PooledConnection<K, B
     }
 
     /// Encodes a request for [`Self::send_short`]; none if it needs [`Self::send`].
-    pub(crate) fn encode_short(&self, request: &Request<ReplayBody<B>>) -> Option<Vec<u8>> {
+    pub(crate) fn encode_short(&self, request: &Request<ReplayBody<B>>, relay: &Relay<'_>) -> Option<Vec<u8>> {
         match &self.sender {
-            Sender::Http1 { sender, .. } if sender.is_direct() => encode_request(request, request.body().whole()?),
+            Sender::Http1 { sender, .. } if sender.is_direct() => {
+                encode_request(request, request.body().whole()?, relay)
+            }
             _ => None,
         }
     }
@@ -88,9 +91,10 @@ impl<K: Copy + Eq + Hash + Send + 'static, B: RequestBody> PooledConnection<K, B
         &mut self,
         message: &[u8],
         extensions: &http::Extensions,
+        relay: &Relay<'_>,
     ) -> Result<Response<ReceivedBody>, SendError<B>> {
         let Sender::Http1 { sender, .. } = &mut self.sender else { unreachable!("only HTTP/1.1 has short requests") };
-        sender.send_short(message, extensions).await.map_err(|cause| SendError { request: None, cause })
+        sender.send_short(message, extensions, relay).await.map_err(|cause| SendError { request: None, cause })
     }
 
     /// Ends the use of an HTTP/2 connection for further requests, because its server refuses them or it broke. Its other

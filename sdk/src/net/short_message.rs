@@ -7,43 +7,53 @@
 use std::mem::MaybeUninit;
 
 use bytes::Bytes;
+use http::response::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, Uri, Version, header};
 use hyper::ext::ReasonPhrase;
+
+use super::relay::Relay;
 
 /// The longest short message, in bytes.
 pub const SHORT_MAX: usize = 16 * 1024;
 /// The most headers of a short message.
-const HEADERS_MAX: usize = 64;
+pub(super) const HEADERS_MAX: usize = 64;
 
 /// What the headers of a short message say about its body.
-#[derive(Debug, Clone, Copy, Default)]
-struct Framing {
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Framing {
     length: Option<usize>,
-    has_date: bool,
+    pub(super) has_date: bool,
 }
 
 impl Framing {
     /// Notes a header; none if a short message cannot have it.
-    fn note(&mut self, name: &HeaderName, value: &HeaderValue) -> Option<()> {
-        match *name {
-            header::CONTENT_LENGTH => self.length.replace(length(value.as_bytes())?).is_none().then_some(()),
-            header::CONNECTION => value.as_bytes().eq_ignore_ascii_case(b"keep-alive").then_some(()),
-            header::TRANSFER_ENCODING | header::TE | header::UPGRADE | header::EXPECT => None,
-            _ => {
-                self.has_date |= *name == header::DATE;
-                Some(())
-            }
-        }
+    pub(super) fn note(&mut self, name: &[u8], value: &[u8]) -> Option<()> {
+        let is = |other: &[u8]| is_name(name, other);
+        let is_short = if is(b"content-length") {
+            self.length.replace(length(value)?).is_none()
+        } else if is(b"connection") {
+            value == b"keep-alive" || value.eq_ignore_ascii_case(b"keep-alive")
+        } else {
+            self.has_date |= is(b"date");
+            !(is(b"transfer-encoding") || is(b"te") || is(b"upgrade") || is(b"expect"))
+        };
+        is_short.then_some(())
     }
 
     /// Whether a response with this status has exactly so many bytes of body.
-    fn fits(self, status: StatusCode, body: usize) -> bool {
+    pub(super) fn fits(self, status: StatusCode, body: usize) -> bool {
         match status.as_u16() {
             ..200 => false,
             204 | 304 => self.length.is_none() && body == 0,
             _ => self.length == Some(body),
         }
     }
+}
+
+/// Compares a valid header name with one of lower-case letters and hyphens.
+#[inline(always)]
+pub(super) fn is_name(name: &[u8], lower: &[u8]) -> bool {
+    name.len() == lower.len() && name.iter().zip(lower).all(|(given, lower)| given | 0x20 == *lower)
 }
 
 fn length(digits: &[u8]) -> Option<usize> {
@@ -62,7 +72,7 @@ fn parse_headers(message: &Bytes, parsed: &[httparse::Header<'_>]) -> Option<(He
     for header in parsed {
         let name = HeaderName::from_bytes(header.name.as_bytes()).ok()?;
         let value = HeaderValue::from_maybe_shared(message.slice_ref(header.value)).ok()?;
-        framing.note(&name, &value)?;
+        framing.note(name.as_str().as_bytes(), header.value)?;
         // `keep-alive` is what HTTP/1.1 does anyway.
         if name != header::CONNECTION {
             headers.append(name, value);
@@ -72,17 +82,21 @@ fn parse_headers(message: &Bytes, parsed: &[httparse::Header<'_>]) -> Option<(He
 }
 
 /// Begins a message with the parts of its first line and its headers.
-fn encode_head(line: &[&[u8]], headers: &HeaderMap, body: usize) -> Option<(Vec<u8>, Framing)> {
+pub(super) fn encode_head(line: &[&[u8]], headers: &HeaderMap, body: usize) -> Option<(Vec<u8>, Framing)> {
     let (mut message, mut framing) = (Vec::with_capacity(512 + body), Framing::default());
     line.iter().for_each(|part| message.extend_from_slice(part));
     for (name, value) in headers {
-        framing.note(name, value)?;
-        message.extend_from_slice(name.as_str().as_bytes());
-        push_two(&mut message, *b": ");
-        message.extend_from_slice(value.as_bytes());
-        push_two(&mut message, *b"\r\n");
+        framing.note(name.as_str().as_bytes(), value.as_bytes())?;
+        push_header(&mut message, name, value.as_bytes());
     }
     Some((message, framing))
+}
+
+fn push_header(message: &mut Vec<u8>, name: &HeaderName, value: &[u8]) {
+    message.extend_from_slice(name.as_str().as_bytes());
+    push_two(message, *b": ");
+    message.extend_from_slice(value);
+    push_two(message, *b"\r\n");
 }
 
 /// Costs less than the call that copies a slice.
@@ -117,7 +131,7 @@ pub fn parse_request(message: &Bytes) -> Option<Request<Bytes>> {
 }
 
 /// Encodes the head of a request with a body, if that is a short message.
-pub(super) fn encode_request<B>(request: &Request<B>, body: &[u8]) -> Option<Vec<u8>> {
+pub(super) fn encode_request<B>(request: &Request<B>, body: &[u8], relay: &Relay<'_>) -> Option<Vec<u8>> {
     let (method, uri) = (request.method(), request.uri());
     let target = uri.path_and_query()?.as_str().as_bytes();
     let is_plain = request.version() == Version::HTTP_11 && uri.authority().is_none() && target.starts_with(b"/");
@@ -126,6 +140,9 @@ pub(super) fn encode_request<B>(request: &Request<B>, body: &[u8]) -> Option<Vec
     }
     let line = [method.as_str().as_bytes(), b" ", target, b" HTTP/1.1\r\n"];
     let (mut message, framing) = encode_head(&line, request.headers(), body.len())?;
+    if let Some((name, value)) = relay.missing(request.headers()) {
+        push_header(&mut message, name, value);
+    }
     match framing.length {
         None if !body.is_empty() => message.extend(format!("content-length: {}\r\n", body.len()).bytes()),
         Some(length) if length != body.len() => return None,
@@ -154,13 +171,12 @@ pub(super) fn parse_response(message: &Bytes) -> Option<Response<Bytes>> {
 
 /// Encodes the head of a response to a short request with a body, if that is a short message. It needs a date, which
 /// hyper would add.
-#[must_use]
-pub fn encode_response<B>(response: &Response<B>, body: &[u8]) -> Option<Vec<u8>> {
-    let status = response.status();
-    let own_reason = response.extensions().get::<ReasonPhrase>().map(ReasonPhrase::as_bytes);
+pub(super) fn encode_response(head: &Parts, body: &[u8]) -> Option<Vec<u8>> {
+    let status = head.status;
+    let own_reason = head.extensions.get::<ReasonPhrase>().map(ReasonPhrase::as_bytes);
     let reason = own_reason.or_else(|| status.canonical_reason().map(str::as_bytes))?;
     let line = [b"HTTP/1.1 ", status.as_str().as_bytes(), b" ", reason, b"\r\n"];
-    let (message, framing) = encode_head(&line, response.headers(), body.len())?;
+    let (message, framing) = encode_head(&line, &head.headers, body.len())?;
     (framing.has_date && framing.fits(status, body.len())).then(|| with_body(message, body))
 }
 
@@ -241,12 +257,12 @@ mod tests {
     fn plain_messages_are_short() {
         let request = Bytes::from("PUT /a HTTP/1.1\r\nhost: a\r\ncontent-length: 2\r\n\r\nab");
         let parsed = parse_request(&request).unwrap();
-        assert_eq!(encode_request(&parsed, parsed.body()).unwrap(), request);
+        assert_eq!(encode_request(&parsed, parsed.body(), &Relay::NONE).unwrap(), request);
         assert!((0..request.len()).all(|end| parse_request(&request.slice(..end)).is_none()));
-        assert_eq!(encode_request(&parsed, b"abc"), None, "the length is another one");
+        assert_eq!(encode_request(&parsed, b"abc", &Relay::NONE), None, "the length is another one");
         let response = Bytes::from("HTTP/1.1 200 Fine\r\ndate: now\r\ncontent-length: 2\r\n\r\nab");
-        let parsed = parse_response(&response).unwrap();
-        assert_eq!(encode_response(&parsed, parsed.body()).unwrap(), response);
+        let (head, body) = parse_response(&response).unwrap().into_parts();
+        assert_eq!(encode_response(&head, &body).unwrap(), response);
         assert!((0..response.len()).all(|end| parse_response(&response.slice(..end)).is_none()));
     }
 
@@ -256,7 +272,7 @@ mod tests {
         #[test]
         fn hyper_reads_a_short_request_alike(message in message(REQUEST_LINES)) {
             let Some(ours) = parse_request(&message) else { return Ok(()) };
-            let encoded = encode_request(&ours, ours.body());
+            let encoded = encode_request(&ours, ours.body(), &Relay::NONE);
             for message in [Some(message.to_vec()), encoded].into_iter().flatten() {
                 let mut theirs = run(request_by_hyper(&message));
                 theirs.headers_mut().remove(header::CONNECTION);

@@ -151,8 +151,10 @@ pub(crate) fn may_try_another(attempts_max: usize, tries: usize, unsent: usize) 
 
 /// Returns whether the headers mark a request as a retry.
 pub(crate) fn is_retry(headers: &HeaderMap) -> bool {
-    // A malformed value counts as a retry, which is the safe reading.
-    headers.get(ATTEMPT).is_some_and(|value| number(Some(value)).is_none_or(|attempt| attempt > 1))
+    // Most requests lack the header, and a lookup would parse and hash its name. A malformed value counts as a retry, which
+    // is the safe reading.
+    headers.keys().any(|name| name.as_str() == ATTEMPT)
+        && number(headers.get(ATTEMPT)).is_none_or(|attempt| attempt > 1)
 }
 
 fn number(value: Option<&HeaderValue>) -> Option<u64> {

@@ -174,6 +174,12 @@ impl Chosen<'_> {
         self.action.request.apply(headers);
     }
 
+    /// Whether [`Self::change_response`] may change anything.
+    pub(crate) fn changes_response(&self) -> bool {
+        let is_set = |changes: &HeaderChanges| !changes.is_empty();
+        self.cookie.is_some() || is_set(&self.action.response) || self.branch.response.iter().any(is_set)
+    }
+
     /// Changes the response headers in the same way, and adds the cookie if there is one.
     pub fn change_response(&self, headers: &mut HeaderMap) {
         self.branch.response.iter().for_each(|changes| changes.apply(headers));

@@ -6,6 +6,7 @@
 use std::fmt::{Display, Write as _};
 
 use bytes::Bytes;
+use callboard::http::find_header;
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use http::{HeaderMap, HeaderName, HeaderValue, Response};
 
@@ -31,7 +32,7 @@ impl AnswerForm {
     /// Returns the form for the client of a request.
     #[inline]
     pub(crate) fn of(headers: &HeaderMap) -> AnswerForm {
-        let is_grpc = headers.get(CONTENT_TYPE).is_some_and(|value| {
+        let is_grpc = find_header(headers, &CONTENT_TYPE).is_some_and(|value| {
             let kind = value.as_bytes();
             kind.starts_with(b"application/grpc") && matches!(kind.get(16), None | Some(b'+' | b';' | b' '))
         });

@@ -65,7 +65,7 @@ impl Expectation {
 
 impl Asked {
     /// Returns a function that reports the instance's `100 Continue`.
-    pub(super) fn report(&self) -> impl Fn() + Send + Sync + use<> {
+    pub(super) fn report(&self) -> impl Fn() + Clone + Send + Sync + use<> {
         let shared = Arc::clone(&self.0);
         move || shared.change(ASKED)
     }

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use callboard::call::{CallError, Reason};
-use callboard::http::{UpgradedStream, UploadStalled, has_header};
+use callboard::http::{Relay, UpgradedStream, UploadStalled, has_header};
 use futures_util::FutureExt;
 use http::header::{CONNECTION, EXPECT, HeaderValue, TE, UPGRADE};
-use http::{Method, Request, Response, StatusCode, Version};
+use http::{Extensions, Method, Request, Response, StatusCode, Version};
 use http_body::Body as _;
 use hyper::upgrade::OnUpgrade;
 
@@ -19,6 +19,7 @@ use super::expectation::{Asked, expectation};
 use super::failure::Failure;
 use super::request_body::RequestBody;
 use super::response_body::ResponseBody;
+use super::trace::{PARENT, Parent};
 use super::{headers, target, tcp};
 use crate::connection::ConnectionKind;
 use crate::upstream::{UpstreamBody, WorkerUpstream};
@@ -29,7 +30,6 @@ struct Exchange<'a> {
     local: &'a Arc<WorkerUpstream>,
     client: &'a Client,
     form: AnswerForm,
-    version: Version,
     /// The client's connection, if it offers to switch protocols.
     upgrade: Option<OnUpgrade>,
     /// Present while the client waits to be asked for the body.
@@ -41,8 +41,9 @@ pub(crate) fn forward<'a>(
     local: &'a Arc<WorkerUpstream>,
     client: &'a Client,
     request: Box<Request<RequestBody>>,
+    trace: Option<&'a Parent>,
 ) -> impl Future<Output = Response<ResponseBody>> + Send + 'a {
-    exchange(local, client, request).map(|mut response| {
+    exchange(local, client, request, trace).map(|mut response| {
         response.body_mut().of(&local.upstream);
         response
     })
@@ -52,9 +53,10 @@ async fn exchange(
     local: &Arc<WorkerUpstream>,
     client: &Client,
     mut request: Box<Request<RequestBody>>,
+    trace: Option<&Parent>,
 ) -> Response<ResponseBody> {
     let (version, form) = (request.version(), AnswerForm::of(request.headers()));
-    let mut exchange = Exchange { local, client, form, version, upgrade: None, asked: None };
+    let mut exchange = Exchange { local, client, form, upgrade: None, asked: None };
     if request.method() == Method::CONNECT {
         return exchange.refuse(
             Failure::BadRequest,
@@ -78,11 +80,21 @@ async fn exchange(
     }
     if !to_http2 {
         prepare_http1(&mut request, wanted);
-        exchange.observe_interim(&mut request);
     }
+    // RFC 9110 section 15.2: an HTTP/1.0 client must not get a 1xx answer.
+    let observer = (!to_http2 && version == Version::HTTP_11).then(|| exchange.observe_interim(&mut request));
+    let observer = observer.map(|observer| move || observer(client));
+    let relay = Relay {
+        keeps_encoded: request.body().is_short,
+        header: match trace {
+            Some(Parent::Started(value)) => Some((&PARENT, value)),
+            Some(Parent::Given(_)) | None => None,
+        },
+        extensions: observer.as_ref().map(|observer| observer as _),
+    };
     let hash = local.upstream.hash_of(&request, client.address);
     let started = Instant::now();
-    let result = service.send_hashed(*request, hash).await;
+    let result = service.relay(*request, hash, &relay).await;
     client.state.interim.end();
     match result {
         Ok(response) => {
@@ -135,31 +147,29 @@ impl Exchange<'_> {
         failure.answer(self.form, format_args!("calling {}: {text}", self.local.upstream.label))
     }
 
-    /// Passes on what the instance says before its final answer.
-    fn observe_interim(&mut self, request: &mut Request<RequestBody>) {
-        // RFC 9110 section 15.2: an HTTP/1.0 client must not get a 1xx answer.
-        if self.version != Version::HTTP_11 {
-            return;
-        }
+    /// Returns a function for the extensions that pass on what the instance says before its final answer.
+    fn observe_interim(&mut self, request: &mut Request<RequestBody>) -> impl Fn(&Client) -> Extensions + Sync + use<> {
         let expects = !request.body().is_end_stream() && request.headers().contains_key(EXPECT);
         let report = expects.then(|| {
             let (body, asked) = expectation();
             request.body_mut().wait_for(body);
-            let report = asked.report();
-            self.asked = Some(asked);
-            report
+            self.asked.insert(asked).report()
         });
-        let (state, exchange) = (Arc::clone(&self.client.state), self.client.state.interim.begin());
-        hyper::ext::on_informational(request, move |response| match (response.status(), &report) {
-            // hyper sends it when the body is read.
-            (StatusCode::CONTINUE, Some(report)) => report(),
-            (StatusCode::CONTINUE, None) => {}
-            (status, _) => {
-                if state.interim.add(exchange, status, response.headers()) {
-                    state.wake();
+        let exchange = self.client.state.interim.begin();
+        move |client| {
+            let (mut carrier, state, report) = (Request::new(()), Arc::clone(&client.state), report.clone());
+            hyper::ext::on_informational(&mut carrier, move |response| match (response.status(), &report) {
+                // hyper sends it when the body is read.
+                (StatusCode::CONTINUE, Some(report)) => report(),
+                (StatusCode::CONTINUE, None) => {}
+                (status, _) => {
+                    if state.interim.add(exchange, status, response.headers()) {
+                        state.wake();
+                    }
                 }
-            }
-        });
+            });
+            std::mem::take(carrier.extensions_mut())
+        }
     }
 
     fn respond(mut self, mut response: Response<UpstreamBody>) -> Response<ResponseBody> {

@@ -27,6 +27,8 @@ pub(crate) type BodyError = Box<dyn std::error::Error + Send + Sync>;
 pub(crate) struct RequestBody {
     /// A body that came together with its head, until it is read.
     whole: Bytes,
+    /// Whether `short_exchange` has read the request, and so takes the answer.
+    pub(super) is_short: bool,
     /// The client's stream; `None` when it has ended.
     stream: Option<Incoming>,
     drop: OnDrop,
@@ -56,6 +58,7 @@ impl RequestBody {
             let ended = body.is_end_stream();
             RequestBody {
                 whole: Bytes::new(),
+                is_short: false,
                 stream: (!ended).then_some(body),
                 drop: if is_http1 && !ended { OnDrop::Read } else { OnDrop::Discard },
                 awaits_continue,
@@ -69,6 +72,7 @@ impl RequestBody {
     pub(crate) fn whole(whole: Bytes) -> RequestBody {
         RequestBody {
             whole,
+            is_short: true,
             stream: None,
             drop: OnDrop::Discard,
             awaits_continue: false,

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use callboard::load::Serving;
-use http::{HeaderValue, StatusCode};
+use http::{HeaderValue, StatusCode, response};
 use http_body::{Body as _, Frame, SizeHint};
 
 use super::expectation::Asked;
@@ -89,11 +89,21 @@ impl ResponseBody {
         ResponseBody::new(Kind::Stream { body, pause: Pause::new(pause_max), _asked: asked })
     }
 
-    /// Returns the body of an instance if it came together with its head.
-    pub(crate) fn whole(&self) -> Option<&[u8]> {
-        match &self.0.kind {
-            Kind::Stream { body, .. } => body.whole(),
-            Kind::Text(_) => None,
+    /// Takes the answer of an instance as an HTTP/1.1 message, if that is short. The body has ended then.
+    pub(crate) fn take_message(&mut self, head: &response::Parts) -> Option<Vec<u8>> {
+        let Kind::Stream { body, .. } = &mut self.0.kind else { return None };
+        let bytes = body.size_hint().lower();
+        let message = body.take_message(head)?;
+        if let Some(logged) = &mut self.0.log {
+            logged.bytes = bytes;
+        }
+        Some(message)
+    }
+
+    /// Completes the head of an answer to a short request, so that hyper can send it.
+    pub(crate) fn decode(&mut self, head: &mut response::Parts) {
+        if let Kind::Stream { body, .. } = &mut self.0.kind {
+            body.decode(head);
         }
     }
 

@@ -1,30 +1,53 @@
 //! Starts a trace for requests that have none (W3C Trace Context, `traceparent`). Existing ones are
 //! passed on, with a span for this process if it exports spans.
 
-use http::header::{Entry, HeaderMap, HeaderName, HeaderValue};
+use callboard::http::find_header;
+use http::header::{HeaderMap, HeaderName, HeaderValue};
 
 /// The header that names the trace of a request.
-pub(crate) const PARENT: HeaderName = HeaderName::from_static("traceparent");
+pub(crate) static PARENT: HeaderName = HeaderName::from_static("traceparent");
 
-/// Starts a trace unless there is one, and marks it as sampled in `share` percent of the cases.
-pub(crate) fn start(headers: &mut HeaderMap, share: u8) {
-    let Entry::Vacant(entry) = headers.entry(PARENT) else { return };
-    let mut parent = *b"00-00000000000000000000000000000000-0000000000000000-00";
-    // Zero is not a valid id.
-    write_hex(&mut parent[3..35], &fastrand::u128(1..).to_be_bytes());
-    write_hex(&mut parent[36..52], &fastrand::u64(1..).to_be_bytes());
-    parent[54] += u8::from(fastrand::u8(..100) < share);
-    if let Ok(parent) = HeaderValue::from_bytes(&parent) {
-        entry.insert(parent);
+/// The value of [`PARENT`].
+#[derive(Debug, Clone)]
+pub(crate) enum Parent {
+    /// The request has it.
+    Given(HeaderValue),
+    /// It is added when the request is sent.
+    Started([u8; 55]),
+}
+
+impl Parent {
+    /// The trace of a request. With a `share`, a missing one is started, and marked as sampled in so many percent of the
+    /// cases.
+    pub(crate) fn of(headers: &HeaderMap, share: Option<u8>) -> Option<Parent> {
+        if let Some(given) = find_header(headers, &PARENT) {
+            return Some(Parent::Given(given.clone()));
+        }
+        let (share, mut random) = (share?, fastrand::Rng::new());
+        let mut parent = *b"00-00000000000000000000000000000000-0000000000000000-00";
+        for start in [3, 11, 19, 27, 36, 44] {
+            // The first digit of an id is odd, because zero is not a valid id.
+            let odd = u64::from(matches!(start, 3 | 36));
+            parent[start..start + 8].copy_from_slice(&hex_digits(random.u64(..) | odd));
+        }
+        parent[54] += u8::from(random.u8(..100) < share);
+        Some(Parent::Started(parent))
+    }
+
+    pub(crate) fn as_bytes(&self) -> &[u8] {
+        match self {
+            Parent::Given(value) => value.as_bytes(),
+            Parent::Started(bytes) => bytes,
+        }
     }
 }
 
-/// Writes two digits for each byte. Every request needs them, and `format!` takes several times as long.
-fn write_hex(digits: &mut [u8], bytes: &[u8]) {
-    const DIGITS: &[u8; 16] = b"0123456789abcdef";
-    for (pair, byte) in digits.chunks_exact_mut(2).zip(bytes) {
-        pair.copy_from_slice(&[DIGITS[usize::from(byte >> 4)], DIGITS[usize::from(byte & 15)]]);
-    }
+/// The digit for the lower half of each byte. Every request needs them, and `format!` takes many times as long.
+fn hex_digits(bytes: u64) -> [u8; 8] {
+    const ONES: u64 = 0x0101_0101_0101_0101;
+    let values = bytes & (ONES * 15);
+    let letters = ((values + ONES * 6) >> 4) & ONES;
+    (values + ONES * u64::from(b'0') + letters * u64::from(b'a' - b'0' - 10)).to_le_bytes()
 }
 
 /// The place of a request in its trace.
@@ -37,9 +60,8 @@ pub(crate) struct Span {
 
 impl Span {
     /// Begins a span if the request belongs to a sampled trace, and makes it the parent of what follows.
-    pub(crate) fn begin(headers: &mut HeaderMap) -> Option<Span> {
-        let parent = headers.get(PARENT)?.to_str().ok()?;
-        let mut parts = parent.split('-');
+    pub(crate) fn begin(of: &mut Parent, headers: &mut HeaderMap) -> Option<Span> {
+        let mut parts = str::from_utf8(of.as_bytes()).ok().filter(|text| text.is_ascii())?.split('-');
         let (version, trace, parent, flags) = (parts.next()?, parts.next()?, parts.next()?, parts.next()?);
         let is_sampled = u8::from_str_radix(flags, 16).is_ok_and(|flags| flags & 1 == 1);
         if !is_sampled || trace.len() != 32 || parent.len() != 16 {
@@ -47,7 +69,8 @@ impl Span {
         }
         let span = Span { trace: trace.into(), parent: parent.into(), id: format!("{:016x}", fastrand::u64(1..)) };
         let next = HeaderValue::from_str(&format!("{version}-{trace}-{}-{flags}", span.id)).ok()?;
-        headers.insert(PARENT, next);
+        headers.insert(&PARENT, next.clone());
+        *of = Parent::Given(next);
         Some(span)
     }
 }
@@ -59,29 +82,33 @@ mod tests {
     #[test]
     fn only_a_missing_trace_is_started() {
         let mut headers = HeaderMap::new();
-        start(&mut headers, 100);
-        let parent = headers[PARENT].to_str().unwrap().to_owned();
-        assert!(parent.len() == 55 && parent.starts_with("00-") && parent.ends_with("-01"), "{parent}");
+        let text = |parent: Option<Parent>| String::from_utf8(parent.unwrap().as_bytes().to_vec()).unwrap();
+        assert!(Parent::of(&headers, None).is_none());
+        let parent = text(Parent::of(&headers, Some(100)));
+        assert!(parent.starts_with("00-") && parent.ends_with("-01"), "{parent}");
         let digits: Vec<&str> = parent.split('-').collect();
         assert_eq!(digits.iter().map(|part| part.len()).collect::<Vec<_>>(), [2, 32, 16, 2], "{parent}");
         assert!(digits.concat().bytes().all(|digit| digit.is_ascii_hexdigit()), "{parent}");
-        start(&mut headers, 0);
-        assert_eq!(headers[PARENT], parent.as_str());
-        headers.clear();
-        start(&mut headers, 0);
-        assert!(headers[PARENT].to_str().unwrap().ends_with("-00"));
+        let other = text(Parent::of(&headers, Some(0)));
+        assert!(other.ends_with("-00") && other[..35] != parent[..35], "{other}");
+        headers.insert(&PARENT, parent.parse().unwrap());
+        assert_eq!(text(Parent::of(&headers, Some(0))), parent);
+    }
+
+    #[test]
+    fn every_digit_is_written() {
+        let digits = [0xf7f6_f5f4_0302_0100, 0x0f0e_0d0c_8b8a_8988].map(hex_digits);
+        assert_eq!(digits.as_flattened(), b"0123456789abcdef");
     }
 
     #[test]
     fn only_a_sampled_request_gets_a_span() {
         let mut headers = HeaderMap::new();
-        assert!(Span::begin(&mut headers).is_none());
         let (trace, parent) = ("0af7651916cd43dd8448eb211c80319c", "b7ad6b7169203331");
-        headers.insert(PARENT, HeaderValue::from_str(&format!("00-{trace}-{parent}-00")).unwrap());
-        assert!(Span::begin(&mut headers).is_none());
-        headers.insert(PARENT, HeaderValue::from_str(&format!("00-{trace}-{parent}-01")).unwrap());
-        let span = Span::begin(&mut headers).unwrap();
+        let given = |flags| Parent::Given(format!("00-{trace}-{parent}-{flags}").parse().unwrap());
+        assert!(Span::begin(&mut given("00"), &mut headers).is_none());
+        let span = Span::begin(&mut given("01"), &mut headers).unwrap();
         assert_eq!((span.trace.as_str(), span.parent.as_str()), (trace, parent));
-        assert_eq!(headers[PARENT], format!("00-{trace}-{}-01", span.id).as_str());
+        assert_eq!(headers[&PARENT], format!("00-{trace}-{}-01", span.id).as_str());
     }
 }
