@@ -7,7 +7,7 @@
 
 An answer has 100 bytes and comes from nginx. Every proxy has one worker on CPU 0; the generator (wrk, or h2load for HTTP/2) and the
 instance share CPU 1. All proxies run at once and are measured in turn, round by round, so that noise of the machine meets all of them
-alike; the tables show medians. CPU is user and system time of the proxy's processes, all threads included. The sidecar follows a router
+alike; the tables show medians, also of the ratios within each round. CPU is user and system time of the proxy's processes, all threads included. The sidecar follows a router
 rule, starts a trace for each request, and has its metrics and its error log on. What is not installed is left out.
 
 Tables: `http1`; `chunked`, the same with answers of no stated length; `http2`; `grpc`; and `mtls`, calls over HTTP/1.1 to an instance with
@@ -346,7 +346,8 @@ def measure(table, args, processes, registry):
     print(f"{'':12}{'CPU us/req':>11}{'ratio':>7}{'requests/s':>12}" + "".join(f"{title:>10}" for title in latency) + f"{'idle MB':>9}")
     for name, _, pid in subjects:
         cpu, rate, *busy = (median(loaded[name], column) for column in range(4))
-        shown = f"{cpu:11.1f}{cpu / median(loaded[own], 0):7.2f}" if pid else f"{'':18}"
+        ratio = statistics.median(row[0] / ours[0] for row, ours in zip(loaded[name], loaded[own]))
+        shown = f"{cpu:11.1f}{ratio:7.2f}" if pid else f"{'':18}"
         times = [*busy, *(median(alone[name], column) for column in (0, 1))]
         times = "".join(f"{value:10.0f}" if title else f"{'':10}" for title, value in zip(latency, times))
         print(f"{name:12}{shown}{rate:12,.0f}{times}" + (f"{idle[name] / 1024:9.1f}" if pid else ""))
