@@ -4,6 +4,7 @@
 //! compared without regard to ASCII case, as in DNS, so tables use the folded form as the key.
 
 use std::borrow::Borrow;
+use std::cmp::Ordering;
 use std::fmt;
 use std::sync::Arc;
 
@@ -31,10 +32,15 @@ pub enum NameError {
     Unprintable(&'static str),
 }
 
+fn has_control(text: &str) -> bool {
+    // Nearly all names are ASCII, which needs no decoding.
+    !text.bytes().all(|byte| matches!(byte, b' '..=b'~')) && text.chars().any(char::is_control)
+}
+
 macro_rules! name {
     ($(#[$doc:meta])* $name:ident, $what:literal) => {
         $(#[$doc])*
-        #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+        #[derive(Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
         #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
         #[serde(transparent)]
         pub struct $name(Arc<str>);
@@ -51,7 +57,7 @@ macro_rules! name {
                 if text.len() > NAME_MAX {
                     return Err(NameError::TooLong { what: $what, length: text.len() });
                 }
-                if text.chars().any(char::is_control) {
+                if has_control(text) {
                     return Err(NameError::Unprintable($what));
                 }
                 Ok(Self(text.into()))
@@ -89,6 +95,21 @@ macro_rules! name {
                 } else {
                     self.clone()
                 }
+            }
+        }
+
+        impl Ord for $name {
+            #[inline]
+            fn cmp(&self, other: &Self) -> Ordering {
+                // Keys of tables begin with a name that many of them share.
+                if Arc::ptr_eq(&self.0, &other.0) { Ordering::Equal } else { self.0.cmp(&other.0) }
+            }
+        }
+
+        impl PartialOrd for $name {
+            #[inline]
+            fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+                Some(self.cmp(other))
             }
         }
 

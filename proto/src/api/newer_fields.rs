@@ -14,7 +14,9 @@ pub(crate) fn is_same_field(one: &str, other: &str) -> bool {
     fn letters(name: &str) -> impl Iterator<Item = u8> {
         name.bytes().filter(|byte| *byte != b'_').map(|byte| byte.to_ascii_lowercase())
     }
-    letters(one).eq(letters(other))
+    // Each field of a request is compared with dozens, most of which differ at once.
+    let differ = |(one, other): (u8, u8)| one != b'_' && other != b'_' && !one.eq_ignore_ascii_case(&other);
+    !one.bytes().next().zip(other.bytes().next()).is_some_and(differ) && letters(one).eq(letters(other))
 }
 
 /// Refuses another namespace or partition than the default one, and the services of peers, in every object of a request.
