@@ -15,14 +15,13 @@ use http::request::Parts;
 use http::uri::PathAndQuery;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, StatusCode};
 use http_body_util::BodyExt as _;
-use hyper::body::Incoming;
 use percent_encoding::percent_decode_str;
 
 use super::catch_up::catch_up;
 use super::relay::{AnsweredBy, answered_by, relay};
 use super::reply::{self, Failure, Response};
 use super::request::{Call, FromAgent};
-use super::request_body::RequestBody;
+use super::request_body::{Received, RequestBody};
 use super::{Api, absent, browser_guard, change_stream, repeated_read, route_table, server_read, tenancy};
 use crate::acl::Secret;
 
@@ -40,7 +39,7 @@ pub(super) struct Peer {
 }
 
 /// Answers a request.
-pub(super) async fn handle(api: &Api, request: Request<Incoming>, peer: Peer) -> Response {
+pub(super) async fn handle(api: &Api, request: Request<Received>, peer: Peer) -> Response {
     let started = Instant::now();
     let zips = crate::http::gzip::accepts(request.headers());
     let (parts, body) = request.into_parts();

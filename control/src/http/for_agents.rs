@@ -16,6 +16,7 @@ use hyper::body::Incoming;
 use super::api::Api;
 use super::reply::Failure;
 use super::request::{Call, FromAgent};
+use super::request_body::Received;
 use super::{change_stream, dispatch};
 use crate::acl::{AccessRules, Secret};
 use crate::cluster::{AccessControl, Agent, AgentResponse};
@@ -81,7 +82,8 @@ impl AccessControl for Api {
                 head.extensions.insert(FromAgent(node));
             }
             let peer = dispatch::Peer { address: None, tls: false };
-            let (head, body) = dispatch::handle(self, Request::from_parts(head, body), peer).await.into_parts();
+            let (head, body) =
+                dispatch::handle(self, Request::from_parts(head, Received::Streamed(body)), peer).await.into_parts();
             let Ok(body) = body.collect().await;
             Response::from_parts(head, body.to_bytes())
         })

@@ -13,10 +13,11 @@ use callboard_proto::api::valid::{self, InvalidRequest};
 use callboard_proto::{Index, Node, NodeName};
 use http::HeaderValue;
 use http_body_util::{BodyExt as _, LengthLimitError, Limited};
+use hyper::body::Incoming;
 
 use super::api::Api;
 use super::reply::Failure;
-use super::request_body::RequestBody;
+use super::request_body::{Received, RequestBody};
 use crate::acl::{Access, Secret};
 use crate::cluster;
 use crate::local_state::{Writer, Written};
@@ -160,22 +161,13 @@ impl Call<'_> {
         if let Some(length) = sent.length().filter(|length| *length > max as u64) {
             return Err(too_large(Some(length), max));
         }
-        let mut body = Limited::new(sent.ask(), max);
-        // Even a single piece is copied: it would keep hyper from using the buffer of the connection again.
-        let mut whole = Vec::new();
-        loop {
-            let frame = match tokio::time::timeout(BODY_IDLE_MAX, body.frame()).await {
-                Err(_) => return Err(Failure::Incomplete(format!("no data for {BODY_IDLE_MAX:?}"))),
-                Ok(None) => break,
-                Ok(Some(Ok(frame))) => frame,
-                Ok(Some(Err(error))) if error.is::<LengthLimitError>() => return Err(too_large(None, max)),
-                Ok(Some(Err(error))) => return Err(Failure::Incomplete(error.to_string())),
-            };
-            let Ok(data) = frame.into_data() else { continue };
-            whole.extend_from_slice(&data);
-        }
+        let whole = match sent.ask() {
+            Received::Whole(bytes) => std::mem::take(bytes),
+            // Boxed, so that other requests have a small state.
+            Received::Streamed(stream) => Box::pin(collect(stream, max)).await?,
+        };
         self.body = None;
-        Ok(whole.into())
+        Ok(whole)
     }
 
     /// The node that an agent request refers to: this one, or the one named by `?node=`.
@@ -212,6 +204,24 @@ pub(super) enum Owner {
     Application,
     /// An application on another node.
     Elsewhere,
+}
+
+/// Reads a body of at most `max` bytes.
+async fn collect(stream: &mut Incoming, max: usize) -> Result<Bytes, Failure> {
+    let mut body = Limited::new(stream, max);
+    // Even a single piece is copied: it would keep hyper from using the buffer of the connection again.
+    let mut whole = Vec::new();
+    loop {
+        let frame = match tokio::time::timeout(BODY_IDLE_MAX, body.frame()).await {
+            Err(_) => return Err(Failure::Incomplete(format!("no data for {BODY_IDLE_MAX:?}"))),
+            Ok(None) => return Ok(whole.into()),
+            Ok(Some(Ok(frame))) => frame,
+            Ok(Some(Err(error))) if error.is::<LengthLimitError>() => return Err(too_large(None, max)),
+            Ok(Some(Err(error))) => return Err(Failure::Incomplete(error.to_string())),
+        };
+        let Ok(data) = frame.into_data() else { continue };
+        whole.extend_from_slice(&data);
+    }
 }
 
 fn too_large(length: Option<u64>, max: usize) -> Failure {

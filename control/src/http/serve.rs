@@ -4,17 +4,23 @@
 //! of a client can share one connection. Others use HTTP/1.1. With TLS, ALPN decides (RFC 7301).
 
 use std::convert::Infallible;
+use std::future::poll_fn;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr};
+use std::pin::pin;
 use std::sync::Arc;
+use std::task::{Poll, ready};
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::FutureExt as _;
+use futures_util::future::{Either, MaybeDone};
 use http::Request;
 use hyper::body::Incoming;
 use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use parking_lot::Mutex;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
@@ -26,8 +32,11 @@ use tracing::{debug, warn};
 use super::api::Api;
 use super::dispatch::{Peer, handle};
 use super::header_timer::{HeaderTimer, Requests};
+use super::read_ahead::ReadAhead;
 use super::reply::Response;
+use super::request_body::Received;
 use super::self_wake::absorb_self_wakes;
+use super::short_exchange;
 use crate::client_connections::{ClientConnections, ConnectionPermit, CountedApart};
 use crate::tls::Tls;
 
@@ -287,7 +296,7 @@ async fn plain<S>(
     peer: Option<IpAddr>,
     place: &ConnectionPermit,
     stop: CancellationToken,
-) -> hyper::Result<()>
+) -> io::Result<()>
 where
     S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
 {
@@ -306,35 +315,48 @@ where
 async fn one_by_one<S, A>(
     stream: S,
     header_bytes_max: usize,
-    answer: impl Fn(Request<Incoming>) -> A,
+    answer: impl Fn(Request<Received>) -> A,
     stop: CancellationToken,
-) -> hyper::Result<()>
+) -> io::Result<()>
 where
     S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
     A: Future<Output = Response>,
 {
     let requests = Requests::default();
-    let stream = HeaderTimer::new(stream, requests.clone(), HEADER_MAX);
-    let service = service_fn(|request| {
-        // Before the first poll: hyper reads again in between, which would start the timer for headers.
+    let mut stream = HeaderTimer::new(stream, requests.clone(), HEADER_MAX);
+    let answer = |request| {
+        // Before the first poll: the connection is read again in between, which would start the timer for headers.
         requests.step();
-        answer(request).map(|response| {
-            requests.step();
-            Ok::<_, Infallible>(response)
-        })
+        answer(request).inspect(|_| requests.step())
+    };
+    let mut begun = pin!(MaybeDone::Gone);
+    let answer_whole = |request: Request<Bytes>| answer(request.map(Received::Whole));
+    let ahead = short_exchange::serve(&mut stream, header_bytes_max, answer_whole, begun.as_mut(), &stop).await?;
+    let begun = Mutex::new(Some(begun).filter(|begun| !matches!(**begun, MaybeDone::Gone)));
+    let service = service_fn(|request: Request<Incoming>| {
+        let response = match begun.lock().take() {
+            Some(mut begun) => Either::Left(poll_fn(move |context| {
+                ready!(begun.as_mut().poll(context));
+                Poll::Ready(begun.as_mut().take_output().expect("a response is taken once"))
+            })),
+            None => Either::Right(answer(request.map(Received::Streamed))),
+        };
+        response.map(Ok::<_, Infallible>)
     });
-    let connection = http1::Builder::new()
-        .max_buf_size(header_bytes_max)
-        .serve_connection(TokioIo::new(stream), service)
-        .with_upgrades();
-    let mut connection = std::pin::pin!(connection);
-    tokio::select! {
+    let stream = TokioIo::new(ReadAhead { ahead, stream });
+    // Boxed, so that other connections do not carry its state.
+    let mut connection =
+        Box::pin(http1::Builder::new().max_buf_size(header_bytes_max).serve_connection(stream, service));
+    let served = tokio::select! {
+        // A request that was begun must be read before the shutdown.
+        biased;
         result = absorb_self_wakes(connection.as_mut()) => result,
         () = stop.cancelled() => {
             connection.as_mut().graceful_shutdown();
             connection.await
         }
-    }
+    };
+    served.map_err(io::Error::other)
 }
 
 /// Serves HTTP/2: concurrent requests, each in its own task.
@@ -344,12 +366,12 @@ async fn multiplexed<S>(
     security: Security,
     peer: Option<IpAddr>,
     stop: CancellationToken,
-) -> hyper::Result<()>
+) -> io::Result<()>
 where
     S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
 {
-    let service = service_fn(|request| {
-        let api = api.clone();
+    let service = service_fn(|request: Request<Incoming>| {
+        let (api, request) = (api.clone(), request.map(Received::Streamed));
         async move {
             let mut response = handle(&api, request, Peer { address: peer, tls: security == Security::Tls }).await;
             security.mark(&mut response);
@@ -366,14 +388,15 @@ where
         .keep_alive_interval(PING_INTERVAL)
         .keep_alive_timeout(PING_TIMEOUT)
         .serve_connection(TokioIo::new(stream), service);
-    let mut connection = std::pin::pin!(connection);
-    tokio::select! {
+    let mut connection = pin!(connection);
+    let served = tokio::select! {
         result = connection.as_mut() => result,
         () = stop.cancelled() => {
             connection.as_mut().graceful_shutdown();
             connection.await
         }
-    }
+    };
+    served.map_err(io::Error::other)
 }
 
 async fn refuse<S: AsyncRead + AsyncWrite + Unpin>(mut stream: S, max: usize) {
