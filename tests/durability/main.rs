@@ -1,7 +1,8 @@
 //! Acknowledged writes are durable. `kills` ends the node with SIGKILL under concurrent writers and checks the data;
 //! `disk` does the same with a full disk. Both compare the data with a ledger of all writes and responses. `damage`
-//! also cuts and changes the files of the log.
+//! also cuts and changes the files of the log, and `burst` kills the node among many new services.
 
+mod burst;
 mod damage;
 mod disk;
 mod kills;

@@ -6,7 +6,7 @@ use callboard_proto::{Instance, InstanceId, NodeName};
 
 use super::entry::{Entry, Key, Registered, Writer, is_of_agent};
 use crate::identity::CONSUL_SERVICE;
-use crate::registry::Registry;
+use crate::registry::{Command, Registry};
 
 /// The services and checks on a node that were registered with its agent, as far as the rows show it.
 pub(super) fn registered_on(registry: &Registry, node: &NodeName) -> Vec<(Key, Entry)> {
@@ -18,12 +18,26 @@ pub(super) fn registered_on(registry: &Registry, node: &NodeName) -> Vec<(Key, E
     };
     let services = registry.instances_on(node).filter(|instance| {
         let external = registry.checks_of(node, &instance.id).any(|check| check.owner == CheckOwner::Catalog);
-        instance.service.as_str() != CONSUL_SERVICE && !external && !registers_itself(instance)
+        !external && may_be_of_agent(instance)
     });
     let services = services
         .map(|instance| (Key::Service(instance.id.clone()), entry(Some(instance.clone()), of_agent(&instance.id))));
     let checks = of_agent(&InstanceId::none()).into_iter();
     services.chain(checks.map(|check| (Key::Check(check.id.clone()), entry(None, vec![check])))).collect()
+}
+
+/// Whether a command registers only a service that the registry lacks and its checks, which [`registered_on`] would find.
+pub(super) fn is_new_service(command: &Command, registry: &Registry) -> bool {
+    let Command::Register(registration) = command else { return false };
+    registration.instance.as_ref().is_some_and(|instance| {
+        may_be_of_agent(instance)
+            && registration.checks.iter().all(|new| new.check.instance == instance.id && is_of_agent(&new.check))
+            && registry.instance(&registration.node.name, instance.id.as_str()).is_none()
+    })
+}
+
+fn may_be_of_agent(instance: &Instance) -> bool {
+    instance.service.as_str() != CONSUL_SERVICE && !registers_itself(instance)
 }
 
 /// Whether an application keeps the instance registered. Rows of earlier releases show it only if the SDK registered them.

@@ -1,6 +1,7 @@
 //! A write that is under way. If the agent is killed meanwhile, the registry may have the write although its end was not
 //! stored here: the attempt tells which entries to compare after the next start. Pure.
 
+use callboard_proto::Index;
 use serde::{Deserialize, Serialize};
 
 use super::entry::{Key, Writer};
@@ -22,6 +23,9 @@ pub(super) struct Attempt {
     /// Whether it deregisters them.
     pub(super) removes: bool,
     pub(super) writer: Writer,
+    /// For a burst, in place of keys: it registers services that are created after this index.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) after: Option<Index>,
 }
 
 impl Attempt {
@@ -39,6 +43,11 @@ impl Attempt {
             Command::DeregisterCheck { id, .. } => (vec![Key::Check(id.clone())], true),
             _ => return None,
         };
-        Some(Attempt { keys, removes, writer: writer.clone() })
+        Some(Attempt { keys, removes, writer: writer.clone(), after: None })
+    }
+
+    /// The attempt of a burst that begins after an index.
+    pub(super) fn of_burst(after: Index, writer: &Writer) -> Attempt {
+        Attempt { keys: Vec::new(), removes: false, writer: writer.clone(), after: Some(after) }
     }
 }

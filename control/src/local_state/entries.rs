@@ -8,7 +8,7 @@ use callboard_proto::api::check::NewCheck;
 use callboard_proto::check::{CheckOwner, SERF_HEALTH};
 use callboard_proto::{Check, CheckId, Index, Instance, InstanceId, Node, NodeName};
 
-use super::adopt::registers_itself;
+use super::adopt::{registered_on, registers_itself};
 use super::attempt::Attempt;
 use super::effect::Effect;
 use super::entry::{Entry, Key, Registered, Writer, is_of_agent, same_check, same_service};
@@ -299,6 +299,15 @@ impl Entries {
                     (false, false) | (true, true) => None,
                 });
             }
+        }
+        for attempt in interrupted {
+            let Some(after) = attempt.after else { continue };
+            let found = registered_on(registry, &self.node).into_iter().filter_map(|(key, entry)| {
+                let Entry::Registered(rows) = entry else { return None };
+                let is_new = rows.instance.as_ref()?.created > after;
+                is_new.then(|| (key, Entry::Registered(Registered { writer: attempt.writer.clone(), ..rows })))
+            });
+            changed.extend(self.adopt(found.collect()));
         }
         changed
     }

@@ -188,7 +188,8 @@ mod tests {
     async fn compaction_keeps_entries_and_attempts_that_have_not_ended() {
         let dir = tempfile::tempdir().unwrap();
         assert_eq!(read(dir.path()), (vec![], 0, true));
-        let (id, attempt) = (AttemptId::random(), Attempt { keys: vec![key(1)], removes: false, writer: Writer::Node });
+        let (id, attempt) =
+            (AttemptId::random(), Attempt { keys: vec![key(1)], removes: false, writer: Writer::Node, after: None });
         let many: Vec<Record> = (0..20_000).map(|_| put(2)).collect();
         write(dir.path(), &[&[Record::Begin(id, attempt), put(1)], &many, &[put(3)]]).await;
         assert_eq!(fs::read_to_string(dir.path().join(JOURNAL)).unwrap().matches('\n').count(), 4);

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use callboard_proto::api::check::NewCheck;
 use callboard_proto::api::query::Consistency;
@@ -17,8 +17,9 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, RwLock};
 use tracing::{debug, warn};
 
-use super::adopt::registered_on;
+use super::adopt::{is_new_service, registered_on};
 use super::attempt::{Attempt, AttemptId};
+use super::burst::{Admission, Burst, STORE_INTERVAL};
 use super::effect::{Effect, after, has_added};
 use super::entries::Entries;
 use super::entry::{Entry, Key, Writer, same_check, same_service};
@@ -35,6 +36,8 @@ const SILENCE_MAX: Duration = Duration::from_secs(3);
 /// How often a waiting write checks for that.
 const LOOK_INTERVAL: Duration = Duration::from_millis(50);
 
+/// The pause after the entries of a burst could not be stored.
+const STORE_RETRY: Duration = Duration::from_secs(5);
 /// How long a leaving node waits for running writes.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// How the leader's answer begins when a token lacks a permission.
@@ -69,6 +72,13 @@ pub struct Folder {
     pub outdated: bool,
 }
 
+/// How the beginning of a write is recorded.
+#[derive(Clone, Copy)]
+enum Begun {
+    Alone(AttemptId),
+    InBurst,
+}
+
 /// The handle; clones share one state.
 #[derive(Clone)]
 pub struct LocalState {
@@ -92,6 +102,7 @@ pub(super) struct Shared {
     pub(super) killed: bool,
     /// Writes that were under way when the agent was killed, until the registry is known.
     interrupted: Mutex<BTreeMap<AttemptId, Attempt>>,
+    burst: Mutex<Burst>,
     /// Whether the local state lacks entries that the registry may have.
     pub(super) incomplete: AtomicBool,
     /// Wakes `sync`.
@@ -143,6 +154,7 @@ impl LocalState {
             ahead: AtomicBool::new(true),
             killed,
             interrupted: Mutex::new(interrupted),
+            burst: Mutex::default(),
             incomplete: AtomicBool::new(incomplete),
             wake: Notify::new(),
         };
@@ -197,13 +209,15 @@ impl LocalState {
         let write = {
             let (local, writer, command) = (self.clone(), writer.clone(), command.clone());
             async move |answer: Answer| {
-                let mut attempt = match local.begin(&writer, &command).await {
-                    Ok(attempt) => attempt,
+                let mut begun = match local.begin(&writer, &command).await {
+                    Ok(begun) => begun,
                     Err(error) => return answer.take().then_some(Err(error)),
                 };
-                let done = local.write_to_registry(&writer, &command, &answer, &mut attempt).await;
-                if let Some(id) = attempt {
-                    local.end(id);
+                let done = local.write_to_registry(&writer, &command, &answer, &mut begun).await;
+                match begun {
+                    Some(Begun::Alone(id)) => local.end(id),
+                    Some(Begun::InBurst) => local.shared.burst.lock().leave(),
+                    None => {}
                 }
                 done
             }
@@ -220,11 +234,54 @@ impl LocalState {
 
     /// Records that a write begins, for the case that the agent is killed before its end is stored.
     /// After a power failure, an interrupted registration may be removed again.
-    async fn begin(&self, writer: &Writer, command: &Command) -> Result<Option<AttemptId>, WriteError> {
-        let (Some(files), Some(attempt)) = (&self.shared.files, Attempt::of(command, writer)) else { return Ok(None) };
+    async fn begin(&self, writer: &Writer, command: &Command) -> Result<Option<Begun>, WriteError> {
+        let Some(files) = &self.shared.files else { return Ok(None) };
+        if self.may_join_burst(command) {
+            match self.shared.burst.lock().admit(writer, Instant::now()) {
+                Admission::Joined => return Ok(Some(Begun::InBurst)),
+                Admission::Begin => drop(tokio::spawn(self.clone().store_burst(writer.clone()))),
+                Admission::Alone => {}
+            }
+        }
+        let Some(attempt) = Attempt::of(command, writer) else { return Ok(None) };
         let id = AttemptId::random();
         files.journal.append(&[Record::Begin(id, attempt)], Survives::Kill).await?;
-        Ok(Some(id))
+        Ok(Some(Begun::Alone(id)))
+    }
+
+    /// A start takes over only services of which it has no entry.
+    fn may_join_burst(&self, command: &Command) -> bool {
+        let Shared { cluster, entries, .. } = &*self.shared;
+        let is_unknown = |id: &InstanceId| entries.lock().get(&Key::Service(id.clone())).is_none();
+        let Command::Register(registration) = command else { return false };
+        cluster.is_sole_leader()
+            && registration.instance.as_ref().is_some_and(|instance| is_unknown(&instance.id))
+            && is_new_service(command, &cluster.registry())
+    }
+
+    /// Stores the attempt of a burst, and then its entries until it ends.
+    async fn store_burst(self, writer: Writer) {
+        let Shared { cluster, files: Some(files), burst, .. } = &*self.shared else { return };
+        let (id, attempt) = (AttemptId::random(), Attempt::of_burst(cluster.registry().index(), &writer));
+        let mut stored = files.journal.append(&[Record::Begin(id, attempt)], Survives::PowerFailure).await;
+        if stored.is_ok() {
+            *burst.lock() = Burst::Open { writer: Some(writer), running: 0, unstored: Vec::new() };
+        }
+        let mut keys = Vec::new();
+        loop {
+            if let Err(error) = &stored {
+                warn!(
+                    error = error as &dyn std::error::Error,
+                    "could not store new services in the local state; retrying"
+                );
+                // Further registrations store themselves, and report the error.
+                burst.lock().fail(keys);
+            }
+            tokio::time::sleep(if stored.is_ok() { STORE_INTERVAL } else { STORE_RETRY }).await;
+            let Some(unstored) = burst.lock().take() else { return self.end(id) };
+            keys = unstored;
+            stored = self.store_with(&keys, None).await;
+        }
     }
 
     /// Records that a write has ended. If that is lost, the next start compares entries needlessly.
@@ -234,13 +291,13 @@ impl LocalState {
         }
     }
 
-    /// Returns `None` if the client was answered meanwhile. Takes the attempt if its end is stored with the result.
+    /// Returns `None` if the client was answered meanwhile. Takes `begun` if its end is stored with the result.
     async fn write_to_registry(
         &self,
         writer: &Writer,
         command: &Command,
         answer: &Answer,
-        attempt: &mut Option<AttemptId>,
+        begun: &mut Option<Begun>,
     ) -> Option<Result<Written, WriteError>> {
         // With what the registry has lost: the command may add to it.
         let before = self.view();
@@ -254,7 +311,8 @@ impl LocalState {
         // An earlier write that may still take effect must not bring back what this one removes.
         let settled = self.shared.unsettled.load(Ordering::Acquire) == 0;
         let registry = self.shared.cluster.registry();
-        let after = match has_added(&before, command, &registry) {
+        let is_added = has_added(&before, command, &registry);
+        let after = match is_added {
             true => registry.clone(),
             false => after(&before, command).map_or_else(|_| registry.clone(), Arc::new),
         };
@@ -262,8 +320,15 @@ impl LocalState {
         let changed = self.record(command, &effect, writer);
         // The states are freed before the wait for the disk.
         drop((before, after, registry));
-        let ended = attempt.take_if(|_| !changed.is_empty());
-        Some(self.store_with(changed, ended.map(Record::End)).await.map(|()| Written::Registry))
+        let ended = match *begun {
+            Some(Begun::InBurst) if is_added => {
+                self.shared.burst.lock().add(changed);
+                return Some(Ok(Written::Registry));
+            }
+            Some(Begun::Alone(id)) if !changed.is_empty() => begun.take().and(Some(Record::End(id))),
+            _ => None,
+        };
+        Some(self.store_with(&changed, ended).await.map(|()| Written::Registry).map_err(WriteError::from))
     }
 
     /// Stores a write for `sync`, without waiting for a leader.
@@ -398,19 +463,19 @@ impl LocalState {
 
     /// Writes the present state of entries to disk.
     pub(super) async fn store(&self, keys: Vec<Key>) -> Result<(), WriteError> {
-        self.store_with(keys, None).await
+        Ok(self.store_with(&keys, None).await?)
     }
 
-    async fn store_with(&self, keys: Vec<Key>, last: Option<Record>) -> Result<(), WriteError> {
+    async fn store_with(&self, keys: &[Key], last: Option<Record>) -> std::io::Result<()> {
         let Some(files) = self.shared.files.as_ref().filter(|_| !keys.is_empty()) else { return Ok(()) };
         let stored = {
             // Within the lock, so that the newest state of an entry is the last in the journal.
             let entries = self.shared.entries.lock();
-            let mut records = records(&entries, &keys);
+            let mut records = records(&entries, keys);
             records.extend(last);
             files.journal.append(&records, Survives::PowerFailure)
         };
-        Ok(stored.await?)
+        stored.await
     }
 
     /// Lets running writes end, and allows no others while the result exists. For a node that leaves: a late

@@ -27,10 +27,35 @@ pub(super) enum Record {
 
 impl Record {
     pub(super) fn append_to(&self, lines: &mut Vec<u8>) {
-        let json = serde_json::to_vec(self).expect("records are plain data and always encode");
+        // With room for a service and its check.
+        let mut json = Json(Vec::with_capacity(1000));
+        serde_json::to_writer(&mut json, self).expect("records are plain data and always encode");
+        let Json(json) = json;
         lines.extend_from_slice(checksum(&json).as_bytes());
         lines.extend_from_slice(&json);
         lines.push(b'\n');
+    }
+}
+
+/// Collects JSON. Most of its pieces are single bytes, for which the call that copies a slice would be most of the work.
+struct Json(Vec<u8>);
+
+impl Write for Json {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.write_all(bytes).map(|()| bytes.len())
+    }
+
+    #[inline(always)]
+    fn write_all(&mut self, bytes: &[u8]) -> io::Result<()> {
+        match bytes {
+            [byte] => self.0.push(*byte),
+            _ => self.0.extend_from_slice(bytes),
+        }
+        Ok(())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
     }
 }
 

@@ -2,6 +2,7 @@
 //! deregistered. A full sync also removes what this agent does not know, except for what applications keep registered.
 
 use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
@@ -89,7 +90,7 @@ impl Sync {
             let entries = local.shared.entries.lock();
             entries.has_deregistered() || full && !entries.unknown_in(&registry).is_empty()
         };
-        if self.current && !removes && self.compare(&registry).await.is_empty() {
+        if self.current && !removes && self.compare(|| cluster.registry()).await.is_empty() {
             if full {
                 self.full.done(members.len(), Instant::now(), fastrand::f64());
             }
@@ -118,7 +119,7 @@ impl Sync {
         self.forget_reaped(&view.registry).await;
         let gone = local.shared.entries.lock().forget_gone(&view.registry);
         self.store(gone).await;
-        let missing = self.compare(&view.registry).await;
+        let missing = self.compare(|| view.registry.clone()).await;
         if cluster.is_leaving() {
             return LEAVING;
         }
@@ -180,11 +181,13 @@ impl Sync {
     }
 
     /// Takes over what changed in the registry. Returns what is missing there and may be written now.
-    async fn compare(&mut self, registry: &Registry) -> Vec<(Key, Writer, Vec<Command>)> {
-        self.note_critical(registry);
+    async fn compare(&mut self, registry: impl Fn() -> Arc<Registry>) -> Vec<(Key, Writer, Vec<Command>)> {
+        self.note_critical(&registry());
         let shared = &self.local.shared;
         let (changed, missing) = {
             let mut entries = shared.entries.lock();
+            // Within the lock: an earlier state would seem to lack the entries that were recorded since.
+            let registry = &*registry();
             let changed = entries.follow(registry);
             let missing = entries.missing_in(registry, || shared.identity.node());
             shared.ahead.store(!missing.is_empty(), Ordering::Release);
