@@ -55,6 +55,7 @@ pub(super) async fn run(forwarder: Forwarder, mut queue: mpsc::Receiver<Proposal
             // This task runs right after the first sender, before the other requests that have already arrived.
             tokio::task::yield_now().await;
             let room = BATCH_MAX - collected.len();
+            collected.reserve(queue.len().min(room));
             collected.extend(std::iter::from_fn(|| queue.try_recv().ok()).take(room));
         }
         is_busy = collected.len() > 1;
@@ -74,7 +75,7 @@ async fn process_by_token(forwarder: &Forwarder, mut proposals: Vec<Proposal>) {
         let end = proposals.iter().position(|proposal| proposal.token != token).unwrap_or(proposals.len());
         let one = proposals.drain(..end).map(|proposal| (proposal.command, proposal.answer));
         let (batch, answers): (Vec<_>, Vec<_>) = one.unzip();
-        process(forwarder, token.as_ref(), &batch, answers).await;
+        process(forwarder, token.as_ref(), batch, answers).await;
     }
 }
 
@@ -82,19 +83,19 @@ async fn process_by_token(forwarder: &Forwarder, mut proposals: Vec<Proposal>) {
 async fn process(
     forwarder: &Forwarder,
     token: Option<&Secret>,
-    batch: &[Command],
+    mut batch: Vec<Command>,
     mut answers: Vec<oneshot::Sender<Result<Outcome, Error>>>,
 ) {
-    let entry = log_entry::encode(batch).expect("commands are plain data and always encode");
+    let entry = log_entry::encode(&batch).expect("commands are plain data and always encode");
     if entry.len() > ENTRY_MAX && batch.len() > 1 {
         // One after the other, so that the commands take effect in the order of their arrival.
-        let (first, second) = batch.split_at(batch.len() / 2);
-        let later = answers.split_off(first.len());
-        Box::pin(process(forwarder, token, first, answers)).await;
+        let second = batch.split_off(batch.len() / 2);
+        let later = answers.split_off(batch.len());
+        Box::pin(process(forwarder, token, batch, answers)).await;
         return Box::pin(process(forwarder, token, second, later)).await;
     }
     // A cancelled request has dropped its receiver, so a failed send is ignored.
-    match propose(forwarder, token, entry).await {
+    match propose(forwarder, token, entry, batch).await {
         Ok(outcomes) => {
             for (answer, outcome) in answers.into_iter().zip(outcomes) {
                 let _ = answer.send(Ok(outcome));
@@ -108,8 +109,13 @@ async fn process(
     }
 }
 
-async fn propose(forwarder: &Forwarder, token: Option<&Secret>, entry: Vec<u8>) -> Result<Vec<Outcome>, Error> {
-    let write = forwarder.write(entry, token).await?;
+async fn propose(
+    forwarder: &Forwarder,
+    token: Option<&Secret>,
+    entry: Vec<u8>,
+    batch: Vec<Command>,
+) -> Result<Vec<Outcome>, Error> {
+    let write = forwarder.write(entry, batch, token).await?;
     let outcomes = machine::decode_outcomes(&write.answer);
     outcomes.map_err(|error| Error::Forwarded(format!("malformed answer of the registry: {error}").into()))
 }

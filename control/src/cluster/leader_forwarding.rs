@@ -23,6 +23,7 @@ use super::rpc::{
 };
 use super::write_outcomes::{AppliedWrite, Effect, PendingWrite, WriteOutcomes};
 use crate::acl::Secret;
+use crate::registry::Command;
 
 /// The pause between two attempts.
 const RETRY: Duration = Duration::from_millis(50);
@@ -199,10 +200,15 @@ impl Forwarder {
     }
 
     /// Writes a log entry. Its effect is visible on this node when this returns. The leader checks the token, if any.
-    pub(super) async fn write(&self, entry: Vec<u8>, token: Option<&Secret>) -> Result<CommittedWrite, Error> {
-        let deadline = self.deadline();
+    pub(super) async fn write(
+        &self,
+        entry: Vec<u8>,
+        commands: Vec<Command>,
+        token: Option<&Secret>,
+    ) -> Result<CommittedWrite, Error> {
+        let (deadline, mut commands) = (self.deadline(), Some(commands));
         loop {
-            let (marked, pending) = self.outcomes.mark(&entry);
+            let (marked, pending) = self.outcomes.mark(&entry, commands.take());
             let attempt = match self.leader() {
                 Leader::Local(term) => self.attempt_here(marked, term).await,
                 Leader::Remote(leader) => self.attempt_at(leader, marked, token).await,

@@ -49,7 +49,14 @@ pub(super) fn decode_outcomes(answer: &[u8]) -> postcard::Result<Vec<Outcome>> {
 }
 
 /// The commands of a committed entry; none if its bytes are no entry.
-fn read(entry: &Committed<'_>) -> Result<Vec<Command>> {
+fn read(entry: &Committed<'_>, own: &WriteOutcomes) -> Result<Vec<Command>> {
+    if let Some(batch) = own.take_commands(entry.data) {
+        debug_assert!(
+            log_entry::decode(entry.data).is_ok_and(|decoded| decoded == batch),
+            "other nodes apply the same"
+        );
+        return Ok(batch);
+    }
     match log_entry::decode(entry.data) {
         Ok(batch) => Ok(batch),
         Err(error @ Unreadable::NeedsRelease(_)) => Err(Error::new(ErrorKind::Unsupported, error)),
@@ -66,6 +73,7 @@ fn read(entry: &Committed<'_>) -> Result<Vec<Command>> {
 fn apply_all(
     registry: &mut Registry,
     entries: &[Committed<'_>],
+    own: &WriteOutcomes,
     apply: impl Fn(&mut Registry, Command, &mut ChangedTopics) -> Outcome,
 ) -> Result<(Vec<Vec<u8>>, ChangedTopics)> {
     let before = registry.clone();
@@ -74,7 +82,7 @@ fn apply_all(
         let (mut answers, mut changed) = (Vec::with_capacity(entries.len()), ChangedTopics::default());
         let applied = catch_unwind(AssertUnwindSafe(|| -> Result<()> {
             for entry in entries {
-                let batch = read(entry)?.into_iter();
+                let batch = read(entry, own)?.into_iter();
                 let outcomes: Vec<Outcome> = match refused.contains(&entry.log_index) {
                     true => batch.map(|_| Outcome::Refused(Refusal::Inapplicable)).collect(),
                     false => batch.map(|command| apply(registry, command, &mut changed)).collect(),
@@ -101,7 +109,7 @@ fn apply_all(
 
 impl Machine for RegistryMachine {
     fn apply(&mut self, entries: &[Committed<'_>]) -> Result<Vec<Vec<u8>>> {
-        let (answers, changed) = apply_all(&mut self.registry, entries, Registry::apply)?;
+        let (answers, changed) = apply_all(&mut self.registry, entries, &self.outcomes, Registry::apply)?;
         if !changed.is_empty() {
             // Lock delays start before readers can see that the locks are free.
             self.lock_delays.start(changed.lost());
@@ -153,11 +161,12 @@ mod tests {
         let entries: Vec<_> =
             (1..).zip(&entries).map(|(log_index, data)| Committed { log_index, term: 1, data }).collect();
         let mut registry = Registry::default();
-        let (answers, _) = apply_all(&mut registry, &entries, |registry, command, changed| {
-            assert_ne!(command, set("panic"));
-            registry.apply(command, changed)
-        })
-        .unwrap();
+        let (answers, _) =
+            apply_all(&mut registry, &entries, &WriteOutcomes::default(), |registry, command, changed| {
+                assert_ne!(command, set("panic"));
+                registry.apply(command, changed)
+            })
+            .unwrap();
         let outcomes: Vec<_> = answers.iter().map(|answer| decode_outcomes(answer).unwrap()).collect();
         let refused = || Outcome::Refused(Refusal::Inapplicable);
         assert_eq!(outcomes[1], [refused(), refused()]);

@@ -1,7 +1,8 @@
 //! Finds out from the log whether a write took effect when its response is lost.
 //!
 //! A node appends a unique mark to each log entry that it writes or has the leader write. When this node applies an entry
-//! with such a mark, it knows the outcome. Decoding ignores bytes after the commands, in release 0.3.0 too.
+//! with such a mark, it knows the outcome. Decoding ignores bytes after the commands, in release 0.3.0 too. The mark also
+//! leads to the commands that the entry was encoded from, so that this node need not decode them.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -11,6 +12,8 @@ use callboard_consensus::Committed;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::sync::oneshot::error::TryRecvError;
+
+use crate::registry::Command;
 
 /// The length of a mark in bytes: long enough that no two are equal.
 const MARK_LEN: usize = 16;
@@ -37,10 +40,15 @@ pub(super) enum Effect {
     Unknown,
 }
 
+struct Awaited {
+    applied: oneshot::Sender<AppliedWrite>,
+    commands: Option<Vec<Command>>,
+}
+
 /// The marks whose outcomes are awaited; clones share them.
 #[derive(Clone)]
 pub(super) struct WriteOutcomes {
-    awaited: Arc<Mutex<HashMap<Mark, oneshot::Sender<AppliedWrite>>>>,
+    awaited: Arc<Mutex<HashMap<Mark, Awaited>>>,
     /// Marks count up from a random number, because a random one for each would take a system call.
     first: u128,
     count: Arc<AtomicU64>,
@@ -60,12 +68,17 @@ pub(super) struct PendingWrite {
 }
 
 impl WriteOutcomes {
-    /// Appends a new mark to a log entry.
-    pub(super) fn mark(&self, entry: &[u8]) -> (Vec<u8>, PendingWrite) {
+    /// Appends a new mark to a log entry, which contains the `commands` if they are given.
+    pub(super) fn mark(&self, entry: &[u8], commands: Option<Vec<Command>>) -> (Vec<u8>, PendingWrite) {
         let mark: Mark = self.first.wrapping_add(self.count.fetch_add(1, Ordering::Relaxed).into()).to_be_bytes();
         let (applied, outcome) = oneshot::channel();
-        self.awaited.lock().insert(mark, applied);
+        self.awaited.lock().insert(mark, Awaited { applied, commands });
         ([entry, &mark].concat(), PendingWrite { mark, outcomes: self.clone(), outcome })
+    }
+
+    /// Takes the commands of an entry that this node has marked.
+    pub(super) fn take_commands(&self, entry: &[u8]) -> Option<Vec<Command>> {
+        self.awaited.lock().get_mut(entry.last_chunk::<MARK_LEN>()?)?.commands.take()
     }
 
     /// Delivers the outcomes of applied entries, after readers can see their effect.
@@ -76,7 +89,7 @@ impl WriteOutcomes {
                 return;
             }
             let Some(mark) = entry.data.last_chunk::<MARK_LEN>() else { continue };
-            if let Some(applied) = awaited.remove(mark) {
+            if let Some(Awaited { applied, .. }) = awaited.remove(mark) {
                 // A receiver that is gone has another response.
                 let _ = applied.send(AppliedWrite { answer: answer.clone(), log_index: entry.log_index });
             }
@@ -118,8 +131,12 @@ mod tests {
     #[test]
     fn an_applied_entry_delivers_its_outcome_to_the_node_that_marked_it() {
         let outcomes = WriteOutcomes::default();
-        let (entry, mut pending) = outcomes.mark(b"entry");
-        let (_, mut other) = outcomes.mark(b"entry");
+        let (entry, mut pending) = outcomes.mark(b"entry", Some(Vec::new()));
+        let (unknown, mut other) = outcomes.mark(b"entry", None);
+        assert_eq!(
+            [&unknown, &entry, &entry].map(|entry| outcomes.take_commands(entry)),
+            [None, Some(Vec::new()), None]
+        );
         assert_eq!(pending.effect(), Effect::NotApplied);
         let committed = |data| Committed { log_index: 7, term: 1, data };
         outcomes.deliver(&[committed(b"short"), committed(&entry)], &[b"no".to_vec(), b"yes".to_vec()]);
@@ -128,7 +145,7 @@ mod tests {
         outcomes.give_up();
         assert_eq!(other.effect(), Effect::Unknown);
         drop((pending, other));
-        let (_, pending) = outcomes.mark(b"");
+        let (_, pending) = outcomes.mark(b"", None);
         drop(pending);
         assert!(outcomes.awaited.lock().is_empty(), "an abandoned write is not awaited");
     }
