@@ -5,7 +5,7 @@
 
 use std::collections::HashMap;
 use std::path::PathBuf;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, LazyLock, OnceLock};
 use std::time::Duration;
 
 use callboard_proto::Index;
@@ -170,7 +170,8 @@ impl Acl {
     #[must_use]
     pub fn token_of(&self, given: Option<&Secret>) -> Secret {
         let default = || self.tokens.read().get(TokenUse::Default).cloned();
-        given.cloned().or_else(default).unwrap_or_else(|| Secret::new(ANONYMOUS_SECRET))
+        static NONE: LazyLock<Secret> = LazyLock::new(|| Secret::new(ANONYMOUS_SECRET));
+        given.cloned().or_else(default).unwrap_or_else(|| NONE.clone())
     }
 
     /// The token of this node's own requests.

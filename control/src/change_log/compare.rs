@@ -7,6 +7,7 @@ use callboard_proto::kv::KvEntry;
 use callboard_proto::text::Text;
 use callboard_proto::{Check, CheckId, Index, Instance, NodeName};
 
+use super::journal::ROWS_MAX;
 use super::row::{Change, ChangeRow, RowKind};
 use super::subject::{Subject, Subjects};
 use crate::registry::{AclTopic, Registry, RowChange};
@@ -130,7 +131,8 @@ impl Difference {
         if before.kv_index() == after.kv_index() {
             return;
         }
-        for change in after.keys_since(before) {
+        // No more rows would be kept, and the subjects stand for all keys long before.
+        for change in after.keys_since(before).take(ROWS_MAX) {
             let (entry, action) = match change {
                 RowChange::Added(entry) => (entry, Change::Set),
                 RowChange::Updated { before, after } => (after, key_action(before, after)),

@@ -11,7 +11,7 @@ use callboard_proto::{CheckId, NodeName};
 use super::row::{ChangeRow, Moment, RowFilter, RowKind};
 
 /// The most rows of each group except checks.
-const ROWS_MAX: usize = 1000;
+pub(super) const ROWS_MAX: usize = 1000;
 /// The most rows of one check.
 const CHECK_ROWS_MAX: usize = 20;
 /// The most rows of all checks, and the size of their outputs in bytes.

@@ -136,7 +136,7 @@ impl Subjects {
                 return;
             }
         };
-        if self.set.contains(&every) || !self.set.insert(subject.clone()) {
+        if *count > NAMES_MAX || self.set.contains(&every) || !self.set.insert(subject.clone()) {
             return;
         }
         *count += 1;

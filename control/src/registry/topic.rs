@@ -52,6 +52,8 @@ impl Topic {
 #[derive(Debug, Clone, Default)]
 pub struct ChangedTopics {
     topics: BTreeSet<Topic>,
+    /// The topics of single keys. They seldom repeat, so sorting them would cost more than it saves.
+    keys: Vec<Topic>,
     lost: Vec<(Text, Duration)>,
     replaced: bool,
 }
@@ -59,7 +61,10 @@ pub struct ChangedTopics {
 impl ChangedTopics {
     /// Adds a topic.
     pub fn add(&mut self, topic: Topic) {
-        self.topics.insert(topic);
+        match topic {
+            Topic::Key(_) => self.keys.push(topic),
+            _ => drop(self.topics.insert(topic)),
+        }
     }
 
     /// Adds a key whose lock was lost with its session, and the lock delay.
@@ -70,6 +75,7 @@ impl ChangedTopics {
     /// Adds everything from another set.
     pub fn absorb(&mut self, other: ChangedTopics) {
         self.topics.extend(other.topics);
+        self.keys.extend(other.keys);
         self.lost.extend(other.lost);
         self.replaced |= other.replaced;
     }
@@ -80,15 +86,15 @@ impl ChangedTopics {
         &self.lost
     }
 
-    /// The topics, in order.
+    /// The topics; that of a key may repeat.
     pub fn iter(&self) -> impl Iterator<Item = &Topic> {
-        self.topics.iter()
+        self.topics.iter().chain(&self.keys)
     }
 
     /// Returns whether nothing changed.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.topics.is_empty() && !self.replaced
+        self.topics.is_empty() && self.keys.is_empty() && !self.replaced
     }
 
     /// Records that the whole state was replaced.
