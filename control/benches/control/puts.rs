@@ -96,9 +96,11 @@ async fn round(server: Server, pids: &[u32], writers: usize, time: Duration) -> 
             Server::Etcd(_) => Target::Etcd(channels[writer % channels.len()].clone()),
         };
         running.push(tasks.spawn_local(async move {
-            let value = "v".repeat(256);
+            let mut value = "v".repeat(256);
             let mut times = Vec::new();
             while !stop.get() {
+                // A put of the present value would cost our server less.
+                value.replace_range(..20, &format!("{:020}", fastrand::u64(..)));
                 let begun = Instant::now();
                 target.put(&format!("bench/{writer}/{}", times.len() % KEYS), &value).await?;
                 times.push(begun.elapsed());
