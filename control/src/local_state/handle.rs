@@ -1,7 +1,8 @@
 //! The handle of the local state: clients' writes go through it to the registry.
 //!
 //! With a leader, a write is stored here once the registry has it. Without one, it is stored for `sync`, which writes it
-//! as soon as there is a leader. Both refuse what does not fit the state.
+//! as soon as there is a leader. Both refuse what does not fit the state. The services of a `burst` are stored shortly after
+//! their clients were answered.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

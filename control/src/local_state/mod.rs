@@ -5,7 +5,8 @@
 //! writes again what is missing there, and removes what this agent does not know at the times of `full_sync`. `entries`
 //! takes its rows from the registry and computes the commands that bring the registry in line; `files` stores them
 //! in a `journal` of `record`s; `adopt` fills them from a data folder of an earlier release, and `attempt` tells
-//! what to compare after a kill, also for a whole `burst`. `handle` connects these parts, and keeps writes for later while there is no leader.
+//! what to compare after a kill, also for a whole `burst`. `handle` connects these parts, and keeps writes for later while
+//! there is no leader.
 
 mod adopt;
 mod attempt;

@@ -16,7 +16,7 @@ use crate::http::blocking_query::read;
 use crate::http::input::{clip, index};
 use crate::http::question::{Answer, BlockingQuery, SeeRow, StreamedQuery};
 use crate::http::repeated_read;
-use crate::http::reply::{Failure, Response, encode, json, json_bytes};
+use crate::http::reply::{Failure, Response, encode, json};
 use crate::http::request::Call;
 use crate::http::response_body::ResponseBody;
 use crate::http::route::{self, Route};
@@ -259,12 +259,7 @@ async fn delete(call: &Call<'_>) -> Result<Response, Failure> {
 }
 
 fn applied(call: &Call<'_>, outcome: Outcome) -> Response {
-    match outcome {
-        Outcome::ConditionMet(false) => json(&false, call.pretty()),
-        _ if call.pretty() => json(&true, true),
-        // The response to nearly every write.
-        _ => json_bytes("true".into()),
-    }
+    json(&!matches!(outcome, Outcome::ConditionMet(false)), call.pretty())
 }
 
 #[cfg(test)]
