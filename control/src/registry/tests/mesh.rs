@@ -47,13 +47,43 @@ fn a_service_gets_the_lowest_free_address_and_keeps_it() {
     assert_eq!(registry.verify(), Ok(()));
 }
 
+/// Stored logs rely on this order.
+#[test]
+fn the_instances_of_a_replaced_node_leave_before_the_new_one_comes() {
+    let on = |name: &str, mut command: Command| {
+        let Command::Register(registration) = &mut command else { unreachable!() };
+        registration.node = Node { name: NodeName::parse(name).unwrap(), id: "same".into(), ..Node::default() };
+        command
+    };
+    let mut registry = Registry::default();
+    for command in [mesh_instance("a", "db"), on("old", mesh_instance("b", "web")), deregister("a")] {
+        apply(&mut registry, command);
+    }
+    assert_eq!(address(&registry, "web"), Some(Ipv4Addr::new(240, 0, 0, 2)));
+    apply(&mut registry, on("new", mesh_instance("b", "web")));
+    assert_eq!(address(&registry, "web"), Some(Ipv4Addr::new(240, 0, 0, 1)));
+}
+
+/// The registry without the node that a command replaces, if there is one.
+fn without_replaced_node(registry: &Registry, command: &Command) -> Option<Registry> {
+    let Command::Register(registration) = command else { return None };
+    let Registration { node, node_update: NodeUpdate::Put, .. } = &**registration else { return None };
+    let node = registry.namesake(&node.name.folded(), node)?.name.clone();
+    let mut without = registry.clone();
+    apply(&mut without, Command::DeregisterNode { node });
+    Some(without)
+}
+
 proptest! {
     #[test]
     fn an_address_is_stable_while_mesh_instances_exist(history in history()) {
         let mut registry = Registry::default();
-        let mut before = BTreeMap::new();
+        let mut before = BTreeMap::<String, _>::new();
         for command in history {
             let replaces = matches!(command, Command::Restore(_));
+            if let Some(without) = without_replaced_node(&registry, &command) {
+                before.retain(|service, _| address(&without, service).is_some());
+            }
             apply(&mut registry, command);
             let now: BTreeMap<_, _> = (0..3)
                 .map(|service| format!("svc{service}"))
