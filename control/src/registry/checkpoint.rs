@@ -125,7 +125,7 @@ impl CheckpointV1 {
         registry.restore_catalog(self.nodes, self.services, self.instances, self.checks);
         let locked = self.kv.iter().filter(|entry| !entry.session.is_empty());
         registry.locks = locked.map(|entry| (entry.session.clone(), entry.key.clone())).collect();
-        registry.kv = self.kv.into_iter().map(|entry| (KvKey::from(entry.key.clone()), entry)).collect();
+        registry.kv = self.kv.into_iter().map(|entry| (KvKey::from(&entry.key), entry)).collect();
         registry.tombstones = Tombstones {
             by_index: self.tombstones.iter().map(|(key, index)| (*index, key.clone())).collect(),
             by_key: self.tombstones.into_iter().collect(),

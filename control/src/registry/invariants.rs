@@ -2,12 +2,10 @@
 //!
 //! Checked by the property tests after every command, and after a checkpoint was read.
 
-use std::borrow::Borrow as _;
-
 use callboard_proto::CheckStatus;
 
 use super::state::Registry;
-use super::table::folded;
+use super::table::{KvKey, folded};
 
 impl Registry {
     /// Checks all invariants.
@@ -62,9 +60,9 @@ impl Registry {
             fact(attached, &|| format!("check {id} is of the unknown instance {instance}"))?;
             fact(check.modified <= tables.checks, &|| format!("check {id} is newer than its table"))?;
         }
-        for (key, entry) in &self.kv {
-            let key: &str = key.borrow();
-            fact(*key == *entry.key, &|| format!("key {} stands under {key}", entry.key))?;
+        for (place, entry) in &self.kv {
+            let key = &entry.key;
+            fact(*place == KvKey::from(key), &|| format!("key {key} stands under {place:?}"))?;
             fact(entry.modified <= tables.kv, &|| format!("key {key} is newer than its table"))?;
             fact(!self.tombstones.by_key.contains_key(key), &|| format!("key {key} lives and is buried"))?;
         }

@@ -24,8 +24,7 @@ impl Registry {
         condition: KvCondition,
         change: &mut Change<'_>,
     ) -> Outcome {
-        let known = self.kv.get(&KvKey::from(key.clone())).cloned();
-        let known = known.as_deref();
+        let known = self.kv.get(&KvKey::from(&key));
         let mut holder = known.map_or_else(Text::default, |known| known.session.clone());
         let mut lock_index = known.map_or(0, |known| known.lock_index);
         match condition {
@@ -61,11 +60,13 @@ impl Registry {
             session: holder,
             lock_index,
             created: known.map_or(change.at, |known| known.created),
-            modified: change.touch(Topic::Key(key.clone())),
-            key: key.clone(),
+            key: known.map_or(&key, |known| &known.key).clone(),
+            modified: change.touch(Topic::Key(key)),
         };
+        if known.is_none() {
+            self.tombstones.remove(&entry.key);
+        }
         self.table_indexes.kv = change.at;
-        self.tombstones.remove(&key);
         self.put_entry(entry);
         Outcome::ConditionMet(true)
     }
@@ -73,7 +74,7 @@ impl Registry {
     /// Writes a row and updates the lock index.
     fn put_entry(&mut self, entry: KvEntry) {
         let lock = (!entry.session.is_empty()).then(|| (entry.session.clone(), entry.key.clone()));
-        if let Some(known) = self.kv.insert(entry.key.clone().into(), Arc::new(entry))
+        if let Some(known) = self.kv.insert(KvKey::from(&entry.key), Arc::new(entry))
             && !known.session.is_empty()
         {
             self.locks.remove(&(known.session.clone(), known.key.clone()));
@@ -107,7 +108,7 @@ impl Registry {
 
     /// Removes a key and its lock.
     pub(super) fn delete_key(&mut self, key: &Text, change: &mut Change<'_>) {
-        if let Some(known) = self.kv.remove(&**key)
+        if let Some(known) = self.kv.remove(&KvKey::from(key))
             && !known.session.is_empty()
         {
             self.locks.remove(&(known.session.clone(), key.clone()));
@@ -119,25 +120,25 @@ impl Registry {
     /// Returns a key.
     #[must_use]
     pub fn kv_get(&self, key: &str) -> Option<&Arc<KvEntry>> {
-        self.kv.get(key)
+        self.kv.get(&KvKey::from(key))
     }
 
     /// The index of a key's last change or deletion, as far as it is remembered.
     pub(super) fn kv_changed(&self, key: &str) -> Index {
-        self.kv.get(key).map_or_else(|| self.tombstones.deleted_at(key), |known| known.modified)
+        self.kv_get(key).map_or_else(|| self.tombstones.deleted_at(key), |known| known.modified)
     }
 
     /// The keys with a prefix, bytewise.
     pub fn kv_under<'a>(&'a self, prefix: &str) -> impl Iterator<Item = &'a Arc<KvEntry>> + use<'a> {
         let prefix = Text::from(prefix);
-        let from = self.kv.range(KvKey::from(prefix.clone())..).map(|(_, entry)| entry);
+        let from = self.kv.range(KvKey::from(&prefix)..).map(|(_, entry)| entry);
         from.take_while(move |entry| entry.key.starts_with(&*prefix))
     }
 
     /// The longest beginning of a prefix that some key has, too: the whole prefix if there are keys below it.
     #[must_use]
     pub fn kv_shared_prefix<'a>(&self, prefix: &'a str) -> &'a str {
-        let start = KvKey::from(Text::from(prefix));
+        let start = KvKey::from(prefix);
         let next = self.kv.range(start.clone()..).next();
         let last = self.kv.range(..start).next_back();
         let shared = |key: &str| {

@@ -237,8 +237,8 @@ async fn put(call: &mut Call<'_>) -> Result<Response, Failure> {
     } else {
         KvCondition::Always
     };
-    let value = call.body(value_max).await?;
-    let command = Command::KvSet { key, value: value[..].into(), flags, condition };
+    let value = call.body(value_max).await?[..].into();
+    let command = Command::KvSet { key, value, flags, condition };
     Ok(applied(call, call.api.cluster.propose(command).await?))
 }
 

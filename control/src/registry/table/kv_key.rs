@@ -1,29 +1,38 @@
 //! A key in the table of keys.
 
-use std::borrow::Borrow;
-
 use callboard_proto::text::Text;
 
-/// A key with a copy of its first 16 bytes, which decide many comparisons without a cache miss. Ordered as its text.
+/// The longest key that needs no memory of its own, in bytes.
+const HEAD_MAX: usize = 23;
+
+/// A key whose first bytes lie in the table itself, where comparing and copying them causes no cache miss. Ordered as its text.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::registry) struct KvKey {
-    /// Big-endian, filled with zeros.
-    head: (u64, u64),
-    text: Text,
+    /// Big-endian: the first bytes, filled with zeros, and their number.
+    head: (u64, u64, u64),
+    /// The whole key, if it is longer.
+    long: Option<Text>,
 }
 
-impl From<Text> for KvKey {
-    fn from(text: Text) -> KvKey {
-        let (mut head, length) = ([0; 16], text.len().min(16));
-        head[..length].copy_from_slice(&text.as_bytes()[..length]);
-        let head = u128::from_be_bytes(head);
-        KvKey { head: ((head >> 64) as u64, head as u64), text }
+impl KvKey {
+    fn new(text: &str, whole: impl FnOnce() -> Text) -> KvKey {
+        let (mut head, length) = ([[0; 8]; 3], text.len().min(HEAD_MAX));
+        let bytes = head.as_flattened_mut();
+        bytes[..length].copy_from_slice(&text.as_bytes()[..length]);
+        bytes[HEAD_MAX] = length as u8;
+        KvKey { head: head.map(u64::from_be_bytes).into(), long: (text.len() > HEAD_MAX).then(whole) }
     }
 }
 
-impl Borrow<str> for KvKey {
-    fn borrow(&self) -> &str {
-        &self.text
+impl From<&Text> for KvKey {
+    fn from(text: &Text) -> KvKey {
+        KvKey::new(text, || text.clone())
+    }
+}
+
+impl From<&str> for KvKey {
+    fn from(text: &str) -> KvKey {
+        KvKey::new(text, || text.into())
     }
 }
 
@@ -35,9 +44,9 @@ mod tests {
 
     proptest! {
         #[test]
-        fn keys_are_ordered_as_their_texts(shared in "a{0,18}", one in "[\\x00aé]{0,4}", other in "[\\x00aé]{0,4}") {
+        fn keys_are_ordered_as_their_texts(shared in "a{0,25}", one in "[\\x00aé]{0,4}", other in "[\\x00aé]{0,4}") {
             let (one, other) = (Text::from(format!("{shared}{one}")), Text::from(format!("{shared}{other}")));
-            prop_assert_eq!(KvKey::from(one.clone()).cmp(&KvKey::from(other.clone())), one.cmp(&other));
+            prop_assert_eq!(KvKey::from(&one).cmp(&KvKey::from(&*other)), one.cmp(&other));
         }
     }
 }
