@@ -21,8 +21,6 @@ const BATCH_MAX: usize = 512;
 const ENTRY_MAX: usize = 2 << 20;
 /// The most entries in flight.
 const IN_FLIGHT_MAX: usize = 4;
-/// The same at a single server: one entry is written while the next waits. More would only be smaller.
-const IN_FLIGHT_ALONE_MAX: usize = 2;
 /// After this many commands in a row that came alone, there is taken to be one writer.
 const LONE_AFTER: u32 = 8;
 /// The most commands that wait for a batch; further senders wait for room.
@@ -42,12 +40,11 @@ pub(super) async fn run(forwarder: Forwarder, mut queue: mpsc::Receiver<Proposal
     let mut in_flight = FuturesUnordered::new();
     let (mut is_busy, mut came_alone) = (false, 0_u32);
     loop {
-        let in_flight_max = if forwarder.is_alone() { IN_FLIGHT_ALONE_MAX } else { IN_FLIGHT_MAX };
         let mut collected = Vec::new();
         tokio::select! {
             biased;
             Some(()) = in_flight.next() => continue,
-            count = queue.recv_many(&mut collected, BATCH_MAX), if in_flight.len() < in_flight_max => if count == 0 {
+            count = queue.recv_many(&mut collected, BATCH_MAX), if in_flight.len() < IN_FLIGHT_MAX => if count == 0 {
                 return in_flight.collect().await;
             }
         }
