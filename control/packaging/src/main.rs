@@ -1,6 +1,10 @@
 //! Builds the Debian packages of the control node and the sidecar, with static programs that run on every distribution, and
 //! the folders of which their container images are built.
 
+mod plain_http;
+mod programs;
+mod workload;
+
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
@@ -22,6 +26,12 @@ struct Arguments {
     /// Target to build for [default: that of this machine]
     #[arg(long, value_name = "TRIPLE")]
     target: Option<String>,
+    /// Do not optimize the sidecar for a recorded workload: the build is shorter, and always gives the same program
+    #[arg(long)]
+    no_profile: bool,
+    /// Build nothing, but run that workload with about this many requests
+    #[arg(long, value_name = "N", requires = "programs")]
+    workload: Option<usize>,
 }
 
 /// The folders with the programs.
@@ -77,11 +87,19 @@ const SCRIPTS: [(&str, &str); 3] = [
 
 fn main() -> Result<()> {
     let arguments = Arguments::parse();
-    let host = host()?;
+    if let (Some(programs), Some(requests)) = (&arguments.programs, arguments.workload) {
+        return workload::run(programs, requests);
+    }
+    let host = programs::host()?;
     let target = arguments.target.unwrap_or_else(|| host.clone());
     let architecture = architecture_of(&target)?;
-    let packed = arguments.programs.map_or_else(|| build(&target), Ok)?;
-    let native = if architecture == architecture_of(&host)? { packed.clone() } else { build(&host)? };
+    let is_native = architecture == architecture_of(&host)?;
+    let packed = match arguments.programs {
+        Some(folder) => folder,
+        None if is_native && !arguments.no_profile => programs::build(&target, profile_merger()?.as_deref())?,
+        None => programs::build(&target, None)?,
+    };
+    let native = if is_native { packed.clone() } else { programs::build(&host, None)? };
     let programs = Programs { packed, native };
     for package in &PACKAGES {
         let path = package.assemble(&programs, architecture, &arguments.out)?;
@@ -90,10 +108,15 @@ fn main() -> Result<()> {
     Ok(())
 }
 
-/// The target of this machine.
-fn host() -> Result<String> {
-    let version = output(Command::new("rustc").arg("-vV"))?;
-    Ok(version.lines().find_map(|line| line.strip_prefix("host: ")).context("rustc names no host")?.to_owned())
+/// The program that merges profiles; without it, says how to get it.
+#[expect(clippy::print_stderr, reason = "a hint for the user")]
+fn profile_merger() -> Result<Option<PathBuf>> {
+    let merger = programs::profile_merger()?;
+    if merger.is_none() {
+        eprintln!("warning: the sidecar is built without a profile, and so takes more CPU");
+        eprintln!("hint: run `rustup component add llvm-tools`");
+    }
+    Ok(merger)
 }
 
 /// Debian's name for the processor of a target.
@@ -113,44 +136,6 @@ fn architecture_of(target: &str) -> Result<&str> {
 #[expect(clippy::print_stdout, reason = "the result of the command")]
 fn print_path(path: &Path) {
     println!("{}", path.display());
-}
-
-/// Builds static programs and returns their folder.
-fn build(target: &str) -> Result<PathBuf> {
-    let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-    let mut command = Command::new(cargo);
-    command.args(["build", "--profile", "dist", "--bins"]);
-    command.args(["--package", "callboard-control", "--package", "callboard-sidecar"]);
-    // With an explicit target, the flags do not apply to build scripts and procedural macros, which must be dynamic.
-    command.args(["--target", target]).env("RUSTFLAGS", flags(target));
-    // Cargo has set these for this program. Build scripts read them, so they would make other builds compile everything again.
-    for (name, _) in std::env::vars_os() {
-        if name.to_str().is_some_and(|name| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_")) {
-            command.env_remove(name);
-        }
-    }
-    let status = command.status().context("starting cargo")?;
-    ensure!(status.success(), "cargo build ended with {status}");
-    Ok(PathBuf::from(std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into())).join(target).join("dist"))
-}
-
-fn flags(target: &str) -> String {
-    let mut flags = "-C target-feature=+crt-static".to_owned();
-    // Rust brings its own linker for this target, which can merge equal functions.
-    if target == "x86_64-unknown-linux-gnu" {
-        flags += " -C link-arg=-Wl,--icf=all";
-        // With an older C library, such a program would crash at its start.
-        if glibc_minor().is_some_and(|minor| minor >= 36) {
-            flags += ",-z,pack-relative-relocs";
-        }
-    }
-    flags
-}
-
-/// The number after "2." in the version of the GNU C library on this machine.
-fn glibc_minor() -> Option<u32> {
-    let output = Command::new("getconf").arg("GNU_LIBC_VERSION").output().ok()?;
-    String::from_utf8(output.stdout).ok()?.trim().strip_prefix("glibc 2.")?.parse().ok()
 }
 
 impl Package {
