@@ -11,8 +11,9 @@ use crate::{output, workload};
 
 /// The requests of the workload's most frequent kind.
 const REQUESTS: usize = 100_000;
-/// Limits of inlining for both builds with a profile. With LLVM's own, the sidecar has more than 10 MB.
-const INLINING: &str = "-Cllvm-args=-preinline-threshold=15 -inlinehint-threshold=80 -hot-callsite-threshold=500";
+/// With a profile, the sidecar stays below 10 MB only with little inlining, and with these packages compiled for size.
+const INLINING: &str = "-Cllvm-args=-preinline-threshold=15 -inlinehint-threshold=50 -hot-callsite-threshold=250";
+const SMALL: [&str; 7] = ["base64", "h2", "hyper", "memchr", "ring", "serde_json", "tokio"];
 
 /// The target of this machine.
 pub(crate) fn host() -> Result<String> {
@@ -30,26 +31,30 @@ pub(crate) fn profile_merger() -> Result<Option<PathBuf>> {
 pub(crate) fn build(target: &str, merger: Option<&Path>) -> Result<PathBuf> {
     let folder = std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into());
     let folder = path::absolute(folder).context("finding the folder of the build")?.join(target).join("dist");
-    compile("callboard-control", target, &[])?;
-    let Some(merger) = merger else { return compile("callboard-sidecar", target, &[]).map(|()| folder) };
+    compile("callboard-control", target, None)?;
+    let Some(merger) = merger else { return compile("callboard-sidecar", target, None).map(|()| folder) };
     let (counters, profile) = (folder.join("counters"), folder.join("sidecar.profdata"));
     if counters.exists() {
         fs::remove_dir_all(&counters).with_context(|| format!("emptying {}", counters.display()))?;
     }
-    compile("callboard-sidecar", target, &[INLINING, &format!("-Cprofile-generate={}", counters.display())])?;
+    compile("callboard-sidecar", target, Some(&format!("-Cprofile-generate={}", counters.display())))?;
     workload::run(&folder, REQUESTS).context("recording a profile of the sidecar")?;
     // Sparse: a function that never ran is compiled as without a profile.
     output(Command::new(merger).args(["merge", "--sparse", "--output"]).arg(&profile).arg(&counters))?;
-    compile("callboard-sidecar", target, &[INLINING, &format!("-Cprofile-use={}", profile.display())])?;
+    compile("callboard-sidecar", target, Some(&format!("-Cprofile-use={}", profile.display())))?;
     Ok(folder)
 }
 
-fn compile(package: &str, target: &str, more_flags: &[&str]) -> Result<()> {
+fn compile(package: &str, target: &str, profile_flag: Option<&str>) -> Result<()> {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let mut command = Command::new(cargo);
     command.args(["build", "--profile", "dist", "--bins", "--package", package]);
+    let mut flags = flags(target);
+    if let Some(flag) = profile_flag {
+        flags.extend([INLINING, flag]);
+        command.args(SMALL.map(|package| format!("--config=profile.dist.package.{package}.opt-level='s'")));
+    }
     // With an explicit target, the flags do not apply to build scripts and procedural macros, which must be dynamic.
-    let flags = [&flags(target), more_flags].concat();
     command.args(["--target", target]).env("CARGO_ENCODED_RUSTFLAGS", flags.join("\x1f"));
     // Cargo has set these for this program. Build scripts read them, so they would make other builds compile everything again.
     for (name, _) in std::env::vars_os() {
@@ -62,7 +67,7 @@ fn compile(package: &str, target: &str, more_flags: &[&str]) -> Result<()> {
     Ok(())
 }
 
-fn flags(target: &str) -> Vec<&'static str> {
+fn flags<'a>(target: &str) -> Vec<&'a str> {
     let mut flags = vec!["-C", "target-feature=+crt-static"];
     // Rust brings its own linker for this target, which can merge equal functions.
     if target == "x86_64-unknown-linux-gnu" {
