@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
 """CPU per request, requests per second, latency and memory of the sidecar beside HAProxy, nginx and Envoy.
 
-    cargo build --profile dist -p callboard-sidecar
-    cargo build -p callboard-control
-    sidecar/benches/proxy.py target/dist/callboard-sidecar --control target/debug/callboard --envoy PATH
+    rustup component add llvm-tools
+    cargo debian
+    sidecar/benches/proxy.py target/*/dist/callboard-sidecar --control target/*/dist/callboard --envoy PATH
 
 An answer has 100 bytes and comes from nginx. Every proxy has one worker on CPU 0; the generator (wrk, or h2load for HTTP/2) and the
 instance share CPU 1. All proxies run at once and are measured in turn, round by round, so that noise of the machine meets all of them
@@ -214,7 +214,7 @@ def sidecar(table, registry):
 
 
 def connections_max():
-    """The connections that every proxy can accept: HAProxy plans two files for each."""
+    """The connections that HAProxy can accept: it plans two files for each."""
     return min(30_000, (resource.getrlimit(resource.RLIMIT_NOFILE)[1] - 200) // 2)
 
 
@@ -324,6 +324,7 @@ def measure(table, args, processes, registry):
         subjects.append(("envoy", port, run(0, args.envoy, "-c", config, *options).pid))
     for name, port, _ in subjects:
         wait_for(name, port)
+        print(f"  {name} has port {port}", file=sys.stderr)
     message = processes.write("message", MESSAGE) if table == "grpc" else None
     uses_wrk = table in ("http1", "chunked", "mtls")
     load = wrk if uses_wrk else lambda port, connections, seconds: h2load(port, connections, seconds, message)
@@ -351,10 +352,10 @@ def measure(table, args, processes, registry):
         times = [*busy, *(median(alone[name], column) for column in (0, 1))]
         times = "".join(f"{value:10.0f}" if title else f"{'':10}" for title, value in zip(latency, times))
         print(f"{name:12}{shown}{rate:12,.0f}{times}" + (f"{idle[name] / 1024:9.1f}" if pid else ""))
-    count = min(args.idle, connections_max() - 100)
-    if table == "http1" and count:
+    if table == "http1" and args.idle:
         for name, port, pid in subjects:
             if pid:
+                count = min(args.idle, connections_max() * (1 if name == "haproxy" else 2) - 100)
                 before = resident_kb(family(pid))
                 clients = idle_connections(port, count)
                 time.sleep(1)
