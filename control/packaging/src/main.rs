@@ -26,7 +26,7 @@ struct Arguments {
     /// Target to build for [default: that of this machine]
     #[arg(long, value_name = "TRIPLE")]
     target: Option<String>,
-    /// Do not optimize the sidecar for a recorded workload: the build is shorter, and always gives the same program
+    /// Do not optimize the sidecar for a recorded workload, which takes a second build
     #[arg(long)]
     no_profile: bool,
     /// Build nothing, but run that workload with about this many requests
