@@ -1,4 +1,4 @@
-//! Builds the static programs. The sidecar is compiled twice: first with counters, to record where a [workload](crate::workload)
+//! Builds the static programs. The sidecar is compiled twice: first with counters, to record where a [`workload`]
 //! spends its time, and then for that profile.
 
 use std::fs;
