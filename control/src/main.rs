@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-// Under many writers it takes a tenth less CPU than the system allocator, for 1.5 MB more when idle.
+// Under many writers it takes less CPU than the system allocator, for some more memory when idle.
 #[cfg(feature = "mimalloc")]
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
