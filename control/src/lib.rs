@@ -57,6 +57,7 @@ mod private_files;
 pub mod query;
 pub mod registry;
 pub mod reload;
+mod self_wake;
 pub mod server;
 mod service_manager;
 pub mod session;

@@ -38,7 +38,6 @@ mod route;
 mod route_schema;
 mod route_table;
 mod row_filter;
-mod self_wake;
 mod serve;
 mod server_read;
 mod short_exchange;

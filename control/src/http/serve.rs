@@ -35,9 +35,9 @@ use super::header_timer::{HeaderTimer, Requests};
 use super::read_ahead::ReadAhead;
 use super::reply::Response;
 use super::request_body::Received;
-use super::self_wake::absorb_self_wakes;
 use super::short_exchange;
 use crate::client_connections::{ClientConnections, ConnectionPermit, CountedApart};
+use crate::self_wake::absorb_self_wakes;
 use crate::tls::Tls;
 
 #[cfg(test)]

@@ -17,16 +17,13 @@ use callboard_proto::NodeName;
 use http::header::HOST;
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
 use http_body::Frame;
-use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Full, Limited, StreamBody};
-use hyper::client::conn::http1::{self, SendRequest};
-use hyper_util::rt::TokioIo;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
 use tokio::time::Instant;
-use tracing::debug;
 
 use super::connections::Connections;
+use super::pooled::{Body, PooledConnection};
 use super::refusals::Refusals;
 use super::tls::{RpcTls, connect};
 use super::wire::{AGENT, NO_QUORUM, PARTIES, Parties, TOKEN};
@@ -44,9 +41,7 @@ const IDLE_MAX: usize = 8;
 const STALL_MAX: Duration = Duration::from_secs(30);
 
 /// The idle connections.
-type Idle = HashMap<(SocketAddr, Lane), Vec<SendRequest<Body>>>;
-
-type Body = UnsyncBoxBody<Bytes, std::io::Error>;
+type Idle = HashMap<(SocketAddr, Lane), Vec<PooledConnection>>;
 
 /// The purpose of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -246,7 +241,7 @@ impl RpcClient {
 
     async fn exchange(
         &self,
-        mut connection: SendRequest<Body>,
+        mut connection: PooledConnection,
         to: SocketAddr,
         lane: Lane,
         mut request: Request<Body>,
@@ -259,8 +254,9 @@ impl RpcClient {
         if let Some(agent) = &self.agent {
             request.headers_mut().insert(AGENT, agent.clone());
         }
-        let exchange = async {
-            let response = connection.try_send_request(request).await.map_err(|mut error| {
+        let PooledConnection { sender, socket } = &mut connection;
+        let exchange = socket.during(async {
+            let response = sender.try_send_request(request).await.map_err(|mut error| {
                 let reason = error.error().to_string();
                 match error.take_message() {
                     Some(_) => RpcError::NotSent { to, reason },
@@ -269,13 +265,14 @@ impl RpcClient {
             })?;
             let (head, body) = response.into_parts();
             let body = Limited::new(body, RESPONSE_MAX).collect().await;
-            Ok(Response::from_parts(head, body.map_err(|error| no_response(error.to_string()))?.to_bytes()))
-        };
-        let response = match tokio::time::timeout_at(deadline, exchange).await {
-            Ok(response) => response?,
+            let body = body.map_err(|error| no_response(error.to_string()))?.to_bytes();
+            Ok((Response::from_parts(head, body), sender.ready().await.is_ok()))
+        });
+        let (response, is_open) = match tokio::time::timeout_at(deadline, exchange).await {
+            Ok(exchanged) => exchanged?,
             Err(_) => return Err(no_response("timed out".to_owned())),
         };
-        if connection.ready().await.is_ok() {
+        if is_open {
             let mut idle = self.idle.lock();
             let connections = idle.entry((to, lane)).or_default();
             if connections.len() < IDLE_MAX {
@@ -304,16 +301,9 @@ impl RpcClient {
         }
     }
 
-    async fn connect(&self, to: SocketAddr, lane: Lane, deadline: Instant) -> Result<SendRequest<Body>, RpcError> {
+    async fn connect(&self, to: SocketAddr, lane: Lane, deadline: Instant) -> Result<PooledConnection, RpcError> {
         let stream = self.stream(to, lane, deadline).await?;
-        let handshake = http1::handshake(TokioIo::new(stream)).await;
-        let (sender, connection) = handshake.map_err(|error| RpcError::NotSent { to, reason: error.to_string() })?;
-        tokio::spawn(async move {
-            if let Err(error) = connection.await {
-                debug!(error = &error as &dyn std::error::Error, %to, "connection to another node closed");
-            }
-        });
-        Ok(sender)
+        PooledConnection::over(stream, to).await.map_err(|error| RpcError::NotSent { to, reason: error.to_string() })
     }
 
     /// Closes the idle connections to all other addresses.

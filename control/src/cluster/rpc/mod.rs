@@ -31,6 +31,7 @@ mod client;
 mod connections;
 mod convert;
 mod multiplexed;
+mod pooled;
 mod refusals;
 mod serve;
 mod tls;

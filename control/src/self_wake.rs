@@ -1,6 +1,6 @@
 //! Polls a connection again at once when it wakes itself.
 //!
-//! hyper passes a request body to its handler through a channel within one task. The runtime takes such a wake-up for a
+//! hyper passes messages and their bodies through channels, also within one task. The runtime takes such a wake-up for a
 //! yield and wakes another thread, which costs more than the request.
 
 use std::future::poll_fn;
@@ -37,7 +37,7 @@ impl Wake for Wakes {
 }
 
 /// Waits for a future, which is polled again if it is woken during its poll.
-pub(super) fn absorb_self_wakes<F: Future>(mut future: Pin<&mut F>) -> impl Future<Output = F::Output> {
+pub(crate) fn absorb_self_wakes<F: Future>(mut future: Pin<&mut F>) -> impl Future<Output = F::Output> {
     let wakes = Arc::new(Wakes::default());
     let waker = Waker::from(wakes.clone());
     poll_fn(move |context| {
