@@ -137,7 +137,7 @@ impl GossipTask {
         loop {
             // A node that knows no other has nothing to probe or to send; its timers fire when one appears.
             let has_others = self.members.len() > 1 || self.foca.num_members() > 0;
-            let due = self.timers.first_key_value().map(|((at, _), _)| *at).filter(|_| has_others);
+            let due = self.next_timer().filter(|_| has_others);
             tokio::select! {
                 () = stop.cancelled() => return,
                 received = socket.recv_from(&mut datagram) => match received {
@@ -205,6 +205,13 @@ impl GossipTask {
         if let Some(request) = probe.request(&member.folded_name(), StdInstant::now()) {
             self.probe_messages.push((member.gossip, request));
         }
+    }
+
+    /// When to wake for the timers. The one for gossip waits while there is no news, and then fires together with another.
+    fn next_timer(&self) -> Option<Instant> {
+        let has_news = self.foca.updates_backlog() + self.foca.custom_broadcast_backlog() > 0;
+        let mut needed = self.timers.iter().filter(|(_, timer)| has_news || !matches!(timer, Timer::PeriodicGossip(_)));
+        needed.next().map(|((at, _), _)| *at)
     }
 
     fn fire_timers(&mut self) {
