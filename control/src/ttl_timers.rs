@@ -38,12 +38,15 @@ pub(crate) enum Renewal {
 }
 
 impl<K: Clone + Ord + Hash> TtlTimers<K> {
-    /// Starts or restarts a timer.
-    pub(crate) fn start(&mut self, key: K, ttl: Duration, now: Instant) {
-        self.remove(&key);
+    /// Starts or restarts a timer. Returns whether the next one now fires earlier.
+    pub(crate) fn start(&mut self, key: K, ttl: Duration, now: Instant) -> bool {
         let at = now + ttl;
-        self.queue.insert((at, key.clone()));
-        self.by_key.insert(key, Timer { at, ttl, expired: false });
+        let is_sooner = self.next().is_none_or(|next| at < next);
+        if let Some(earlier) = self.by_key.insert(key.clone(), Timer { at, ttl, expired: false }) {
+            self.queue.remove(&(earlier.at, key.clone()));
+        }
+        self.queue.insert((at, key));
+        is_sooner
     }
 
     /// Renews a timer; `None` if the key is unknown.
@@ -128,6 +131,15 @@ mod tests {
         timers.remove(&1);
         assert_eq!(timers.next(), None);
         assert_eq!(timers.renew(&1, begin), None);
+    }
+
+    #[test]
+    fn a_start_reports_whether_the_next_timer_is_earlier() {
+        let (now, mut timers) = (Instant::now(), TtlTimers::<u8>::default());
+        let starts = [(1, 5), (2, 7), (1, 5), (2, 3), (2, 9), (3, 4)];
+        let sooner = starts.map(|(key, seconds)| timers.start(key, Duration::from_secs(seconds), now));
+        assert_eq!(sooner, [true, false, false, true, false, true]);
+        assert_eq!(timers.due(now + Duration::from_secs(9)), [3, 1, 2]);
     }
 
     proptest! {

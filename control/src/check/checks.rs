@@ -164,8 +164,10 @@ impl Checks {
 
     pub(super) fn start_timer(&self, check: &Check) {
         if let Some(ttl) = ttl_of(check) {
-            self.shared.state.lock().timers.start(key_of(check), ttl, Instant::now());
-            self.shared.sooner.notify_one();
+            let is_sooner = self.shared.state.lock().timers.start(key_of(check), ttl, Instant::now());
+            if is_sooner {
+                self.shared.sooner.notify_one();
+            }
         }
     }
 

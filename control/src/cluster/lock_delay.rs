@@ -41,7 +41,9 @@ impl LockDelays {
         if !lost.is_empty() && is_leader() {
             let now = Instant::now();
             let mut delays = self.shared.delays.lock();
-            lost.iter().for_each(|(key, delay)| delays.start(key.clone(), *delay, now));
+            for (key, delay) in lost {
+                delays.start(key.clone(), *delay, now);
+            }
         }
     }
 
