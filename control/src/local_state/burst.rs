@@ -8,9 +8,10 @@ use std::time::{Duration, Instant};
 
 use super::entry::{Key, Writer};
 
-/// How often the services of a burst are stored. Two registrations within this time begin a burst, and so long a pause ends
-/// it.
-pub(super) const STORE_INTERVAL: Duration = Duration::from_millis(20);
+/// Two registrations within this time begin a burst.
+const BEGIN_WITHIN: Duration = Duration::from_millis(20);
+/// How often the services of a burst are stored. So long a pause ends it.
+pub(super) const STORE_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Whether there is a burst.
 #[derive(Debug, Default)]
@@ -46,7 +47,7 @@ pub(super) enum Admission {
 impl Burst {
     pub(super) fn admit(&mut self, by: &Writer, now: Instant) -> Admission {
         match self {
-            Burst::Possible(last) if now.duration_since(*last) < STORE_INTERVAL => {
+            Burst::Possible(last) if now.duration_since(*last) < BEGIN_WITHIN => {
                 *self = Burst::Beginning;
                 Admission::Begin
             }

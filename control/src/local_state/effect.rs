@@ -1,6 +1,6 @@
 //! What a command does to the registry with all entries of this node. Pure.
 
-use super::entry::same_check;
+use super::entry::{Registered, Writer, is_of_agent, same_check};
 use crate::registry::{ChangedTopics, Command, Outcome, Refusal, Registry};
 
 /// The states around a command.
@@ -20,17 +20,23 @@ pub(super) fn after(before: &Registry, command: &Command) -> Result<Registry, Re
     }
 }
 
-/// Whether a command registers a new service with new checks, and `written` has exactly these rows for it. Then `written` can
-/// stand for the result of [`after`], which would apply the command a second time.
-pub(super) fn has_added(before: &Registry, command: &Command, written: &Registry) -> bool {
-    let Command::Register(registration) = command else { return false };
-    let (node, Some(instance)) = (&registration.node.name, &registration.instance) else { return false };
-    let rows: Vec<_> = written.checks_of(node, &instance.id).collect();
-    before.instance(node, instance.id.as_str()).is_none()
-        && written.instance(node, instance.id.as_str()).is_some_and(|row| row.same_as(instance))
-        && rows.len() == registration.checks.len()
+/// The rows of a command that registers a new service with new checks, if `written` has exactly these for it. Then `written`
+/// can stand for the result of [`after`], which would apply the command a second time.
+pub(super) fn added(before: &Registry, command: &Command, written: &Registry) -> Option<Registered> {
+    let Command::Register(registration) = command else { return None };
+    let (node, instance) = (&registration.node.name, registration.instance.as_ref()?);
+    if before.instance(node, instance.id.as_str()).is_some() {
+        return None;
+    }
+    let row = written.instance(node, instance.id.as_str()).filter(|row| row.same_as(instance))?;
+    let mut checks: Vec<_> = written.checks_of(node, &instance.id).cloned().collect();
+    let has_same_checks = checks.len() == registration.checks.len()
         && registration.checks.iter().map(|new| &new.check).all(|check| {
             before.check(node, check.id.as_str()).is_none()
-                && rows.iter().any(|row| row.id == check.id && same_check(check, row))
-        })
+                && checks.iter().any(|row| row.id == check.id && same_check(check, row))
+        });
+    checks.retain(|check| is_of_agent(check));
+    checks.shrink_to_fit();
+    let (instance, writer) = (Some(row.clone()), Writer::Client);
+    has_same_checks.then(|| Registered { instance, checks, newer: Default::default(), writer })
 }

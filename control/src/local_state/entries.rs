@@ -121,6 +121,19 @@ impl Entries {
         changed
     }
 
+    /// As [`Self::record`] for the rows of a new service, unless one of their ids has an entry. Returns its key.
+    pub(super) fn add(&mut self, rows: Registered) -> Option<Key> {
+        if rows.checks.iter().any(|check| self.by_key.contains_key(&Key::Check(check.id.clone()))) {
+            return None;
+        }
+        let MapEntry::Vacant(place) = self.by_key.entry(Key::Service(rows.instance.as_ref()?.id.clone())) else {
+            return None;
+        };
+        let key = place.key().clone();
+        place.insert(Entry::Registered(rows));
+        Some(key)
+    }
+
     /// The entry that a check belongs to: that of its service, if this agent has it or `new` contains it.
     fn key_of(&self, check: &Check, new: &BTreeSet<Key>) -> Key {
         let service = Key::Service(check.instance.clone());

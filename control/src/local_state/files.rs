@@ -170,7 +170,7 @@ mod tests {
     }
 
     /// One run of an agent.
-    async fn write(folder: &Path, groups: &[&[Record]]) {
+    async fn write(folder: &Path, groups: impl IntoIterator<Item = Vec<Record>>) {
         let (files, _) = Files::open(folder.to_owned()).unwrap();
         files.set_complete().unwrap();
         for records in groups {
@@ -191,10 +191,10 @@ mod tests {
         let (id, attempt) =
             (AttemptId::random(), Attempt { keys: vec![key(1)], removes: false, writer: Writer::Node, after: None });
         let many: Vec<Record> = (0..20_000).map(|_| put(2)).collect();
-        write(dir.path(), &[&[Record::Begin(id, attempt), put(1)], &many, &[put(3)]]).await;
+        write(dir.path(), [vec![Record::Begin(id, attempt), put(1)], many, vec![put(3)]]).await;
         assert_eq!(fs::read_to_string(dir.path().join(JOURNAL)).unwrap().matches('\n').count(), 4);
         assert_eq!(read(dir.path()), (vec![key(1), key(2), key(3)], 1, false));
-        write(dir.path(), &[&[Record::End(id), Record::Entry(key(2), None)]]).await;
+        write(dir.path(), [vec![Record::End(id), Record::Entry(key(2), None)]]).await;
         assert_eq!(read(dir.path()), (vec![key(1), key(3)], 0, false));
     }
 
@@ -202,11 +202,11 @@ mod tests {
     async fn a_journal_is_not_rewritten_while_most_of_it_is_current() {
         let dir = tempfile::tempdir().unwrap();
         let many: Vec<Record> = (0..20_000).map(put).collect();
-        write(dir.path(), &[&many, &[put(0)], &[put(0)]]).await;
+        write(dir.path(), [many, vec![put(0)], vec![put(0)]]).await;
         let lines = || fs::read_to_string(dir.path().join(JOURNAL)).unwrap().matches('\n').count();
         assert_eq!(lines(), 20_002);
         let removals: Vec<Record> = (1..20_000).map(|number| Record::Entry(key(number), None)).collect();
-        write(dir.path(), &[&removals, &[put(1)]]).await;
+        write(dir.path(), [removals, vec![put(1)]]).await;
         assert_eq!((lines(), read(dir.path())), (2, (vec![key(0), key(1)], 0, false)));
     }
 
@@ -214,12 +214,12 @@ mod tests {
     async fn a_cut_line_is_replaced_and_a_damaged_one_costs_one_entry() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join(JOURNAL);
-        write(dir.path(), &[&[put(1), put(2)]]).await;
+        write(dir.path(), [vec![put(1), put(2)]]).await;
         let mut lines = fs::read(&path).unwrap();
         let end = lines.iter().rposition(|byte| *byte == b'\n').unwrap();
         lines[end - 4..].fill(0);
         fs::write(&path, &lines).unwrap();
-        write(dir.path(), &[&[put(3)]]).await;
+        write(dir.path(), [vec![put(3)]]).await;
         assert_eq!(read(dir.path()), (vec![key(1), key(3)], 0, false));
         fs::write(&path, fs::read_to_string(&path).unwrap().replace("i1", "i9")).unwrap();
         for _ in 0..2 {
@@ -231,7 +231,7 @@ mod tests {
     #[tokio::test]
     async fn files_of_version_1_replace_the_journal() {
         let dir = tempfile::tempdir().unwrap();
-        write(dir.path(), &[&[put(7)]]).await;
+        write(dir.path(), [vec![put(7)]]).await;
         for (name, text) in [
             ("service-1.json", r#"{"version":1,"key":{"Service":"i1"},"entry":{"Deregistered":"Client"}}"#),
             ("1.attempt", r#"{"keys":[{"Service":"i2"}],"removes":false,"writer":"Node"}"#),

@@ -21,12 +21,13 @@ use tracing::{debug, warn};
 use super::adopt::{is_new_service, registered_on};
 use super::attempt::{Attempt, AttemptId};
 use super::burst::{Admission, Burst, STORE_INTERVAL};
-use super::effect::{Effect, after, has_added};
+use super::effect::{Effect, added, after};
 use super::entries::Entries;
-use super::entry::{Entry, Key, Writer, same_check, same_service};
+use super::entry::{Entry, Key, Registered, Writer, same_check, same_service};
 use super::files::Files;
 use super::journal::Survives;
 use super::record::Record;
+use super::run_to_end::RunToEnd;
 use crate::acl::{Acl, Secret};
 use crate::cluster::{Cluster, Error};
 use crate::identity::Identity;
@@ -138,7 +139,7 @@ impl LocalState {
                 // In a new data folder, nothing was registered, whatever the registry has under the name of this node.
                 incomplete = stored.used || registry.node(&node).is_some();
                 let adopted = entries.adopt(registered_on(&registry, &node));
-                files.journal.append(&records(&entries, &adopted), Survives::PowerFailure).await?;
+                files.journal.append(records(&entries, &adopted), Survives::PowerFailure).await?;
                 if !incomplete {
                     files.set_complete()?;
                 }
@@ -207,6 +208,7 @@ impl LocalState {
     /// # Errors
     /// If the registry refuses it, or the data folder cannot be written.
     pub async fn write(&self, writer: Writer, command: Command) -> Result<Written, WriteError> {
+        let command = Arc::new(command);
         let write = {
             let (local, writer, command) = (self.clone(), writer.clone(), command.clone());
             async move |answer: Answer| {
@@ -230,7 +232,7 @@ impl LocalState {
             Some(done) => return done,
             None => {}
         }
-        self.keep(writer, command).await
+        self.keep(writer, Arc::unwrap_or_clone(command)).await
     }
 
     /// Records that a write begins, for the case that the agent is killed before its end is stored.
@@ -246,7 +248,7 @@ impl LocalState {
         }
         let Some(attempt) = Attempt::of(command, writer) else { return Ok(None) };
         let id = AttemptId::random();
-        files.journal.append(&[Record::Begin(id, attempt)], Survives::Kill).await?;
+        files.journal.append(vec![Record::Begin(id, attempt)], Survives::Kill).await?;
         Ok(Some(Begun::Alone(id)))
     }
 
@@ -264,7 +266,7 @@ impl LocalState {
     async fn store_burst(self, writer: Writer) {
         let Shared { cluster, files: Some(files), burst, .. } = &*self.shared else { return };
         let (id, attempt) = (AttemptId::random(), Attempt::of_burst(cluster.registry().index(), &writer));
-        let mut stored = files.journal.append(&[Record::Begin(id, attempt)], Survives::PowerFailure).await;
+        let mut stored = files.journal.append(vec![Record::Begin(id, attempt)], Survives::PowerFailure).await;
         if stored.is_ok() {
             *burst.lock() = Burst::Open { writer: Some(writer), running: 0, unstored: Vec::new() };
         }
@@ -288,7 +290,7 @@ impl LocalState {
     /// Records that a write has ended. If that is lost, the next start compares entries needlessly.
     fn end(&self, id: AttemptId) {
         if let Some(files) = &self.shared.files {
-            drop(files.journal.append(&[Record::End(id)], Survives::Kill));
+            drop(files.journal.append(vec![Record::End(id)], Survives::Kill));
         }
     }
 
@@ -312,15 +314,18 @@ impl LocalState {
         // An earlier write that may still take effect must not bring back what this one removes.
         let settled = self.shared.unsettled.load(Ordering::Acquire) == 0;
         let registry = self.shared.cluster.registry();
-        let is_added = has_added(&before, command, &registry);
-        let after = match is_added {
-            true => registry.clone(),
-            false => after(&before, command).map_or_else(|_| registry.clone(), Arc::new),
+        let added = added(&before, command, &registry);
+        let is_added = added.is_some();
+        let changed = match added.and_then(|rows| self.add(rows, writer, settled)) {
+            Some(key) => vec![key],
+            None => {
+                let after = if is_added { None } else { after(&before, command).ok() };
+                let (after, written) = (after.as_ref().unwrap_or(&registry), Some(&*registry).filter(|_| settled));
+                self.record(command, &Effect { before: &before, after, written }, writer)
+            }
         };
-        let effect = Effect { before: &before, after: &after, written: Some(&*registry).filter(|_| settled) };
-        let changed = self.record(command, &effect, writer);
         // The states are freed before the wait for the disk.
-        drop((before, after, registry));
+        drop((before, registry));
         let ended = match *begun {
             Some(Begun::InBurst) if is_added => {
                 self.shared.burst.lock().add(changed);
@@ -391,7 +396,7 @@ impl LocalState {
         };
         let answer = Answer(Arc::default());
         let (shared, write) = (self.shared.clone(), write(answer.clone()));
-        let mut task = tokio::spawn(async move {
+        let mut task = RunToEnd::new(async move {
             let done = write.await;
             if done.is_none() {
                 shared.unsettled.fetch_sub(1, Ordering::AcqRel);
@@ -401,7 +406,7 @@ impl LocalState {
         });
         tokio::select! {
             biased;
-            done = &mut task => return done.ok().flatten(),
+            done = &mut task => return done,
             () = self.leaderless() => {}
         }
         self.shared.unsettled.fetch_add(1, Ordering::AcqRel);
@@ -409,7 +414,7 @@ impl LocalState {
             return None;
         }
         self.shared.unsettled.fetch_sub(1, Ordering::AcqRel);
-        task.await.ok().flatten()
+        task.await
     }
 
     /// Waits until no leader has answered for a while.
@@ -438,6 +443,12 @@ impl LocalState {
             Writer::Token(text) => Secret::new(text),
         };
         self.shared.cluster.propose_for(token, command).await
+    }
+
+    /// As [`Self::record`] for a new service, in the usual case. Returns `None` in others.
+    fn add(&self, rows: Registered, writer: &Writer, settled: bool) -> Option<Key> {
+        let is_usual = settled && self.shared.interrupted.lock().is_empty();
+        is_usual.then(|| self.shared.entries.lock().add(Registered { writer: writer.clone(), ..rows }))?
     }
 
     /// Takes over the effect of a command. Returns the keys to store.
@@ -474,7 +485,7 @@ impl LocalState {
             let entries = self.shared.entries.lock();
             let mut records = records(&entries, keys);
             records.extend(last);
-            files.journal.append(&records, Survives::PowerFailure)
+            files.journal.append(records, Survives::PowerFailure)
         };
         stored.await
     }

@@ -15,6 +15,8 @@ use crate::private_files;
 /// The file is examined when it has grown by this factor, and to at least this many bytes. It is compacted if that halves it.
 const GROWTH: u64 = 4;
 const COMPACT_MIN: u64 = 1 << 20;
+/// Lines are written in pieces of about this size, so that many need little memory.
+const PIECE_BYTES: usize = 32 << 10;
 /// Written ahead of the lines: a sync within them need not wait for the journal of the file system.
 static ZEROS: [u8; 64 << 10] = [0; 64 << 10];
 
@@ -28,9 +30,9 @@ pub(super) enum Survives {
 /// The handle. The thread ends with it.
 pub(super) struct Journal(mpsc::Sender<Append>);
 
-/// Lines that wait. Each belongs to a request that waits too, which bounds the queue.
+/// Records that wait. Each belongs to a request that waits too, which bounds the queue.
 struct Append {
-    lines: Vec<u8>,
+    records: Vec<Record>,
     survives: Survives,
     done: oneshot::Sender<io::Result<()>>,
 }
@@ -51,14 +53,12 @@ impl Journal {
     /// Appends records, in the order of the calls, whether or not the result is awaited.
     pub(super) fn append(
         &self,
-        records: &[Record],
+        records: Vec<Record>,
         survives: Survives,
     ) -> impl Future<Output = io::Result<()>> + use<> {
-        let mut lines = Vec::new();
-        records.iter().for_each(|record| record.append_to(&mut lines));
         let (done, result) = oneshot::channel();
         // Without the thread, `done` is dropped, which the result shows.
-        let _ = self.0.send(Append { lines, survives, done });
+        let _ = self.0.send(Append { records, survives, done });
         async { result.await.map_err(io::Error::other)? }
     }
 }
@@ -75,9 +75,8 @@ struct Writer {
 
 impl Writer {
     fn append(&mut self, group: Vec<Append>) {
-        let lines = group.iter().map(|append| &append.lines[..]).collect::<Vec<_>>().concat();
+        let written = self.write(group.iter().flat_map(|append| &append.records));
         let (unsynced, synced): (Vec<_>, Vec<_>) = group.into_iter().partition(|one| one.survives == Survives::Kill);
-        let written = self.write(&lines);
         answer(unsynced, written.as_ref().err());
         if !synced.is_empty() {
             answer(synced, written.and_then(File::sync_data).as_ref().err());
@@ -90,7 +89,7 @@ impl Writer {
         }
     }
 
-    fn write(&mut self, lines: &[u8]) -> io::Result<&File> {
+    fn write<'a>(&mut self, records: impl Iterator<Item = &'a Record>) -> io::Result<&File> {
         let file = match self.file.take() {
             Some(file) => file,
             None => {
@@ -102,8 +101,15 @@ impl Writer {
                 file
             }
         };
-        file.write_all_at(lines, self.length)?;
-        let end = self.length + lines.len() as u64;
+        let (mut records, mut lines, mut end) = (records.peekable(), Vec::new(), self.length);
+        while let Some(record) = records.next() {
+            record.append_to(&mut lines);
+            if lines.len() >= PIECE_BYTES || records.peek().is_none() {
+                file.write_all_at(&lines, end)?;
+                end += lines.len() as u64;
+                lines.clear();
+            }
+        }
         if end > self.allocated {
             file.write_all_at(&ZEROS, end)?;
             self.allocated = end + ZEROS.len() as u64;

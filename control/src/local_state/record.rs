@@ -14,6 +14,9 @@ use twox_hash::XxHash3_64;
 use super::attempt::{Attempt, AttemptId};
 use super::entry::{Entry, Key};
 
+/// The length of what precedes the record in a line.
+const CHECKSUM_LEN: usize = 17;
+
 /// A change of the local state.
 #[derive(Serialize, Deserialize)]
 pub(super) enum Record {
@@ -28,19 +31,20 @@ pub(super) enum Record {
 impl Record {
     pub(super) fn append_to(&self, lines: &mut Vec<u8>) {
         // With room for a service and its check.
-        let mut json = Json(Vec::with_capacity(1000));
-        serde_json::to_writer(&mut json, self).expect("records are plain data and always encode");
-        let Json(json) = json;
-        lines.extend_from_slice(checksum(&json).as_bytes());
-        lines.extend_from_slice(&json);
+        lines.reserve(1000);
+        let start = lines.len();
+        lines.resize(start + CHECKSUM_LEN, 0);
+        serde_json::to_writer(Json(lines), self).expect("records are plain data and always encode");
+        let (sum, json) = lines[start..].split_at_mut(CHECKSUM_LEN);
+        sum.copy_from_slice(checksum(json).as_bytes());
         lines.push(b'\n');
     }
 }
 
 /// Collects JSON. Most of its pieces are single bytes, for which the call that copies a slice would be most of the work.
-struct Json(Vec<u8>);
+struct Json<'a>(&'a mut Vec<u8>);
 
-impl Write for Json {
+impl Write for Json<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.write_all(bytes).map(|()| bytes.len())
     }
@@ -61,7 +65,7 @@ impl Write for Json {
 
 /// Reads a line as a [`Record`] or its [`Subject`]; `None` if it is damaged.
 fn parse<T: DeserializeOwned>(line: &[u8]) -> Option<T> {
-    let (sum, json) = line.strip_suffix(b"\n")?.split_at_checked(17)?;
+    let (sum, json) = line.strip_suffix(b"\n")?.split_at_checked(CHECKSUM_LEN)?;
     (sum == checksum(json).as_bytes()).then(|| serde_json::from_slice(json).ok())?
 }
 

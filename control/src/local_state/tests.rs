@@ -14,9 +14,9 @@ use proptest::prelude::*;
 use super::adopt::{is_new_service, registered_on};
 use super::attempt::Attempt;
 use super::burst::{Admission, Burst, STORE_INTERVAL};
-use super::effect::{Effect, after, has_added};
+use super::effect::{Effect, added, after};
 use super::entries::Entries;
-use super::entry::{Entry, Key, Writer};
+use super::entry::{Entry, Key, Registered, Writer};
 use crate::identity::{alive_check, server_instance};
 use crate::registry::{ChangedTopics, Command, Missing, NodeUpdate, Outcome, Prune, Registration, Registry};
 
@@ -229,6 +229,27 @@ proptest! {
         host.full_sync();
         prop_assert_eq!(shown(&host.registry), shown(&wanted));
     }
+
+    #[test]
+    fn adding_a_new_service_gives_the_entries_that_recording_it_does(
+        writes in proptest::collection::vec((command(), any::<bool>()), 0..6),
+        checks in proptest::collection::btree_set(0u8..8, 0..3),
+        id in 1u8..5,
+    ) {
+        let [mut adding, mut recording] = [Host::new(), Host::new()];
+        for (command, leader) in &writes {
+            adding.write(command, *leader);
+            recording.write(command, *leader);
+        }
+        let command = register(Some(instance(id, 80)), checks.iter().map(|own| check(*own, id, 1)).collect(), false);
+        let (before, written) = (adding.view(), after(&adding.registry, &command).unwrap());
+        let rows = added(&before, &command, &written).map(|rows| Registered { writer: Writer::Node, ..rows });
+        if let Some(key) = rows.and_then(|rows| adding.entries.add(rows)) {
+            let effect = Effect { before: &before, after: &written, written: Some(&written) };
+            prop_assert_eq!(recording.entries.record(&command, &effect, &Writer::Node), [key]);
+        }
+        prop_assert_eq!(format!("{:?}", adding.entries), format!("{:?}", recording.entries));
+    }
 }
 
 #[test]
@@ -436,12 +457,12 @@ fn after_a_restart_only_a_recent_heartbeat_counts() {
 fn the_registry_stands_for_the_effect_only_of_a_new_service_that_it_has_unchanged() {
     let (empty, command) = (Registry::default(), register(Some(instance(1, 80)), vec![check(1, 1, 10)], false));
     let written = after(&empty, &command).unwrap();
-    assert!(has_added(&empty, &command, &written));
-    assert!(!has_added(&written, &command, &written), "this node may know more checks of it");
-    assert!(!has_added(&empty, &command, &empty), "another client removed it meanwhile");
+    assert!(added(&empty, &command, &written).is_some());
+    assert!(added(&written, &command, &written).is_none(), "this node may know more checks of it");
+    assert!(added(&empty, &command, &empty).is_none(), "another client removed it meanwhile");
     for (port, checks) in [(81, vec![check(1, 1, 10)]), (80, vec![check(1, 1, 20)]), (80, vec![check(2, 1, 10)])] {
         let changed = after(&written, &register(Some(instance(1, port)), checks, false)).unwrap();
-        assert!(!has_added(&empty, &command, &changed), "another client changed it meanwhile");
+        assert!(added(&empty, &command, &changed).is_none(), "another client changed it meanwhile");
     }
 }
 
