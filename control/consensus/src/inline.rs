@@ -1,10 +1,10 @@
-//! Runs the engine's tasks on the thread of a proposal.
+//! Runs the engine's tasks one after the other on one thread.
 //!
-//! A proposal passes four tasks and the log thread. For a client that sends one write after the other, waking their threads
-//! costs more than the work. Within [`run_inline`], a task from [`spawn`] that is woken is polled right there; at any other
-//! time it is an ordinary task of the runtime.
+//! A proposal or a heartbeat passes four tasks, and waking their threads costs more than the work. So when a task from
+//! [`spawn`] wakes another such task, that one is polled next on the same thread. Woken from elsewhere, it is an ordinary task of
+//! the runtime. Within [`run_inline`], the thread may also write the log.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::panic::{AssertUnwindSafe, resume_unwind};
@@ -15,21 +15,24 @@ use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use futures_util::task::AtomicWaker;
 use parking_lot::Mutex;
+use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
-/// The most polls of tasks within one [`run_inline`]. A proposal needs about ten.
+/// The most polls of tasks within one [`Scope`]. A proposal needs about ten.
 const POLLS_MAX: usize = 64;
 
 thread_local! {
-    /// The tasks that were woken within [`run_inline`]; `None` outside of it.
+    /// The tasks that were woken within a [`Scope`]; `None` outside of it.
     static WOKEN: RefCell<Option<VecDeque<Arc<Task>>>> = const { RefCell::new(None) };
+    /// Whether the innermost [`Scope`] is that of [`run_inline`].
+    static MAY_BLOCK: Cell<bool> = const { Cell::new(false) };
 }
 
 /// Calls `is_done` and runs on this thread what that wakes, in turn, until it returns true or wakes nothing. This may block
 /// the thread for a write to the log.
 pub fn run_inline(mut is_done: impl FnMut() -> bool) {
-    let mut scope = Scope::enter();
+    let mut scope = Scope::enter(true);
     loop {
         let is_done = is_done();
         if !scope.run_woken() || is_done {
@@ -40,15 +43,27 @@ pub fn run_inline(mut is_done: impl FnMut() -> bool) {
 
 /// Whether this thread is within [`run_inline`].
 pub(crate) fn is_inline() -> bool {
-    WOKEN.with_borrow(Option::is_some)
+    MAY_BLOCK.get()
 }
 
-/// As [`tokio::spawn`], for a task that may also run inline.
-pub(crate) fn spawn<F: Future<Output: Send> + Send + 'static>(future: F) -> JoinHandle<F::Output> {
+/// Announces work that may keep this thread for many milliseconds. Another worker of the runtime takes over the tasks that
+/// wait here, the sockets and the timers.
+pub fn before_long_work() {
+    let woken = WOKEN.with_borrow_mut(|woken| woken.as_mut().map(std::mem::take));
+    woken.into_iter().flatten().for_each(|task| task.owner.wake());
+    if let Ok(runtime) = Handle::try_current() {
+        // A worker keeps its newest task for itself, and wakes another worker only for a second one.
+        runtime.spawn(async {});
+        runtime.spawn(async {});
+    }
+}
+
+/// As [`tokio::spawn`], for a task that runs right after another such task that wakes it.
+pub fn spawn<F: Future<Output: Send> + Send + 'static>(future: F) -> JoinHandle<F::Output> {
     spawn_task(future, false)
 }
 
-/// As [`spawn`], for a task that only looks at what the others have done. Inline it runs after them, and so once.
+/// As [`spawn`], for a task that only looks at what the others have done. It runs after them, and so once.
 pub(crate) fn spawn_observer<F: Future<Output: Send> + Send + 'static>(future: F) -> JoinHandle<F::Output> {
     spawn_task(future, true)
 }
@@ -62,7 +77,10 @@ fn spawn_task<F: Future<Output: Send> + Send + 'static>(future: F, is_observer: 
     tokio::spawn(async move {
         poll_fn(|context| {
             owner.0.owner.register(context.waker());
-            owner.0.poll()
+            let mut scope = Scope::enter(false);
+            let polled = owner.0.poll();
+            scope.run_woken();
+            polled
         })
         .await;
         let result = result.await.expect("a finished task has sent its result");
@@ -158,14 +176,18 @@ impl Drop for Owner {
 /// The time in which this thread collects woken tasks. Those that are left go to the runtime.
 struct Scope {
     polls_left: usize,
+    is_outermost: bool,
+    /// [`MAY_BLOCK`] outside of it.
+    could_block: bool,
 }
 
 impl Scope {
-    fn enter() -> Self {
-        WOKEN.with_borrow_mut(|woken| {
-            woken.get_or_insert_default();
-        });
-        Self { polls_left: POLLS_MAX }
+    fn enter(may_block: bool) -> Self {
+        let is_outermost = WOKEN.with_borrow(Option::is_none);
+        if is_outermost {
+            WOKEN.set(Some(VecDeque::new()));
+        }
+        Self { polls_left: POLLS_MAX, is_outermost, could_block: MAY_BLOCK.replace(may_block) }
     }
 
     /// Polls woken tasks until there is none; returns whether there was any.
@@ -185,12 +207,17 @@ impl Scope {
 
 impl Drop for Scope {
     fn drop(&mut self) {
-        WOKEN.take().into_iter().flatten().for_each(|task| task.owner.wake());
+        MAY_BLOCK.set(self.could_block);
+        if self.is_outermost {
+            WOKEN.take().into_iter().flatten().for_each(|task| task.owner.wake());
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use tokio::sync::mpsc;
 
     use super::*;
@@ -237,6 +264,41 @@ mod tests {
         assert!(!ask(&questions).await);
         inline(async { drop(questions) }).await;
         assert_eq!(task.await.unwrap(), 3, "a task that ends inline is joined");
+    }
+
+    #[tokio::test]
+    async fn a_task_runs_right_after_the_one_that_wakes_it_and_may_not_block() {
+        let (questions, _task) = answering();
+        assert!(!ask(&questions).await);
+        let asker = spawn(async move {
+            let (question, mut answer) = oneshot::channel();
+            // It is ready first, so the runtime would prefer it.
+            let other = tokio::spawn(async move { answer.try_recv() });
+            questions.send(question).unwrap();
+            (other.await.unwrap(), inline(ask(&questions)).await, is_inline())
+        });
+        assert_eq!(asker.await.unwrap(), (Ok(false), true, false));
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn other_tasks_and_timers_go_on_during_long_work() {
+        let ((wake, woken), (end, ended)) = (oneshot::channel(), std::sync::mpsc::channel());
+        let ((begin, begun), (wait, waits)) = (oneshot::channel(), oneshot::channel());
+        let long = spawn(async move {
+            begun.await.unwrap();
+            wake.send(()).unwrap();
+            before_long_work();
+            ended.recv_timeout(Duration::from_secs(30))
+        });
+        let _other = spawn(async move {
+            wait.send(()).unwrap();
+            woken.await.unwrap();
+            let timer = tokio::time::timeout(Duration::from_millis(1), std::future::pending::<()>());
+            end.send(timer.await.is_err()).unwrap();
+        });
+        waits.await.unwrap();
+        begin.send(()).unwrap();
+        assert_eq!(long.await.unwrap(), Ok(true));
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 3)]

@@ -16,7 +16,7 @@
 //! | [`offline`] | converts or truncates the log of a stopped node |
 //! | `abstention` | when a restarted or damaged node must not vote |
 //! | `timers` | heartbeats and election timeouts, only while they are needed |
-//! | `inline`, `runtime` | runs the engine's tasks on the thread of a lone proposal |
+//! | `inline`, `runtime` | runs the engine's tasks one after the other on one thread |
 //! | `recover` | new members for a cluster that lost its majority |
 //! | `observer` | a node that keeps no log |
 //! | `published_status` | what others read of the status |
@@ -59,7 +59,7 @@ mod types;
 pub use checkpoint_transfer::{CheckpointReader, CheckpointReceiver};
 pub use data_dir::OUTDATED;
 pub use error::Error;
-pub use inline::run_inline;
+pub use inline::{before_long_work, run_inline, spawn};
 pub use machine::{Committed, Machine};
 pub use options::{Bootstrap, Options};
 pub use raft::{Barrier, Proposed, Raft};

@@ -41,7 +41,7 @@ pub struct Options {
     /// Number of log entries after which a checkpoint is due. 8192 entries replay in well under 100 ms at a restart
     /// (about 5 µs each). See [`Options::checkpoint_due`] for the effect of a large state.
     pub checkpoint_every: u64,
-    /// Interval of the leader's heartbeats: five per lease. They are most of what an idle cluster costs.
+    /// Interval of the leader's heartbeats: four per lease. They are most of what an idle cluster costs.
     pub heartbeat: Duration,
     /// The shortest time without a heartbeat after which a follower calls an election. Failover takes two to three
     /// times this: 0.8 s with the default on a local network.
@@ -72,7 +72,7 @@ impl Default for Options {
             address: String::new(),
             bootstrap: Bootstrap::Alone,
             checkpoint_every: 8192,
-            heartbeat: Duration::from_millis(100),
+            heartbeat: Duration::from_millis(125),
             election_min: Duration::from_millis(250),
             election_max: Duration::from_millis(500),
             entry_max: 4 << 20,
@@ -89,6 +89,12 @@ impl Default for Options {
 const STRETCH_MAX: u64 = 16;
 
 impl Options {
+    /// The settings for a slow network. Heartbeats keep their interval, because they also show whether a member is healthy.
+    #[must_use]
+    pub fn with_timeouts_times(self, factor: u32) -> Self {
+        Self { election_min: self.election_min * factor, election_max: self.election_max * factor, ..self }
+    }
+
     /// Returns whether a checkpoint is due, given the entries and bytes applied since the last one and the length of
     /// that one.
     ///

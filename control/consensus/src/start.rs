@@ -137,7 +137,7 @@ pub(crate) async fn run(
                 published,
                 gone,
             };
-            let timers = tokio::spawn(timers::run(engine.clone(), Arc::clone(&options), quiet.clone()));
+            let timers = inline::spawn(timers::run(engine.clone(), Arc::clone(&options), quiet.clone()));
             inline::spawn_observer(async move {
                 maintenance.run().await;
                 // Its handle would keep the engine running.
@@ -308,7 +308,8 @@ pub(crate) fn config(options: &Options) -> Result<Config, Error> {
     let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
     let config = Config {
         cluster_name: "callboard".to_owned(),
-        heartbeat_interval: millis(options.heartbeat),
+        // `timers` sends the heartbeats. For the engine this is how long it waits for an answer.
+        heartbeat_interval: millis(options.heartbeat.max(options.election_min / 5)),
         election_timeout_min: millis(options.election_min),
         election_timeout_max: millis(options.election_max),
         enable_pre_vote: Some(true),

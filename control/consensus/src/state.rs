@@ -16,6 +16,7 @@ use parking_lot::Mutex;
 
 use crate::checkpoint::{Checkpoint, CheckpointStore, Snapshot};
 use crate::folder::unblock;
+use crate::inline::before_long_work;
 use crate::log::cache::weight;
 use crate::machine::{CheckpointWriter, Committed, Machine};
 use crate::types::{Entry, LogId, Membership, Meta, Types};
@@ -25,6 +26,8 @@ pub(crate) type Engine = openraft::Raft<Types, State>;
 
 /// The maximum number of entries in one call of the machine. It bounds how long the first proposer waits.
 const APPLY_MAX: usize = 4096;
+/// Applying more bytes of entries than this may take many milliseconds.
+const LONG_WORK_BYTES: u64 = 128 << 10;
 
 /// How much has been applied since the process started; read by `maintenance`.
 #[derive(Debug, Default)]
@@ -105,6 +108,9 @@ impl State {
                 let id = entry.log_id();
                 proposals.push(Committed { log_index: id.index(), term: id.committed_leader_id().term, data: &data.0 });
             }
+        }
+        if bytes > LONG_WORK_BYTES {
+            before_long_work();
         }
         // The engine would wait forever for an answer from a task that panicked, so a panic becomes an error, which
         // stops it.

@@ -121,6 +121,14 @@ mod tests {
     }
 
     #[test]
+    fn an_idle_server_is_healthy_between_two_heartbeats_with_any_multiplier() {
+        for multiplier in 1..=10 {
+            let heartbeat = callboard_consensus::Options::default().with_timeouts_times(multiplier).heartbeat;
+            assert!(heartbeat * 3 / 2 < AutopilotSettings::default().contact_max, "{multiplier}: {heartbeat:?}");
+        }
+    }
+
+    #[test]
     fn the_tolerance_is_a_minority_of_a_settled_set_of_voters() {
         let members = MemberList::of(&[("s1", 1, true), ("s2", 2, true), ("s3", 3, true)]);
         let status = Status { node_id: 1, term: 7, last_log: 1000, ..Status::default() };

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use callboard_consensus::machine::CheckpointWriter;
-use callboard_consensus::{Committed, Machine};
+use callboard_consensus::{Committed, Machine, before_long_work};
 use tracing::error;
 
 use super::lock_delay::LockDelays;
@@ -68,6 +68,15 @@ fn read(entry: &Committed<'_>, own: &WriteOutcomes) -> Result<Vec<Command>> {
     }
 }
 
+/// Applies a command. The heartbeats must not wait for one that may touch the whole state.
+fn apply(registry: &mut Registry, command: Command, changed: &mut ChangedTopics) -> Outcome {
+    use Command::{DeregisterNode, KvDeletePrefix, Restore, Txn};
+    if matches!(command, DeregisterNode { .. } | KvDeletePrefix { .. } | Restore(_) | Txn(_)) {
+        before_long_work();
+    }
+    registry.apply(command, changed)
+}
+
 /// Applies entries in order and returns their encoded outcomes. An entry whose application panics is refused as a whole:
 /// the panic depends on the state and the entry only, so every node refuses it. After an error the registry is unchanged.
 fn apply_all(
@@ -109,7 +118,7 @@ fn apply_all(
 
 impl Machine for RegistryMachine {
     fn apply(&mut self, entries: &[Committed<'_>]) -> Result<Vec<Vec<u8>>> {
-        let (answers, changed) = apply_all(&mut self.registry, entries, &self.outcomes, Registry::apply)?;
+        let (answers, changed) = apply_all(&mut self.registry, entries, &self.outcomes, apply)?;
         if !changed.is_empty() {
             // Lock delays start before readers can see that the locks are free.
             self.lock_delays.start(changed.lost());

@@ -58,11 +58,7 @@ impl Cluster {
             data_dir,
             address: rpc.to_string(),
             bootstrap: if bootstrap == BootstrapMode::Alone { Bootstrap::Alone } else { Bootstrap::Wait },
-            // It grows half as fast, because autopilot's limit for the last contact does not grow at all.
-            heartbeat: consensus.heartbeat * raft_multiplier.max(2) / 2,
-            election_min: consensus.election_min * raft_multiplier,
-            election_max: consensus.election_max * raft_multiplier,
-            ..consensus
+            ..consensus.with_timeouts_times(raft_multiplier)
         };
         let client = RpcClient::new(network.gossip.dialer.clone(), network.tls.clone());
         let client = if network.server { client } else { client.of_agent(&network.name) };
@@ -107,7 +103,7 @@ impl Cluster {
         }
         let forwarder = Forwarder::new(raft.clone(), client, outcomes, leader_wait, feed);
         let (proposals, received) = mpsc::channel(batch::QUEUE_MAX);
-        tokio::spawn(batch::run(forwarder.clone(), received));
+        callboard_consensus::spawn(batch::run(forwarder.clone(), received));
         let status = raft.subscribe_changes();
         lock_delays.record_while_leading(status.clone());
         let shared = Arc::new(Shared {
