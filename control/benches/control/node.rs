@@ -12,6 +12,7 @@ use tempfile::TempDir;
 
 use crate::client::Connection;
 
+const PROGRAM: &str = env!("CARGO_BIN_EXE_callboard");
 /// The time limit of a start.
 const START_MAX: Duration = Duration::from_secs(30);
 
@@ -35,6 +36,7 @@ pub(crate) struct Node {
     pub(crate) http: SocketAddr,
     pub(crate) dns: SocketAddr,
     pub(crate) grpc: SocketAddr,
+    program: PathBuf,
     config: PathBuf,
     dir: TempDir,
 }
@@ -42,7 +44,12 @@ pub(crate) struct Node {
 impl Node {
     /// Starts a node with an empty data folder, which accepts as many connections as the load requires.
     pub(crate) async fn start() -> Result<Node> {
-        let mut node = Node::spawn(r#""node_name": "bench", "bootstrap": true"#, 0, 0)?;
+        Node::start_program(Path::new(PROGRAM)).await
+    }
+
+    /// The same with another build of the program.
+    pub(crate) async fn start_program(program: &Path) -> Result<Node> {
+        let mut node = Node::spawn(program, r#""node_name": "bench", "bootstrap": true"#, 0, 0)?;
         node.wait_until_serving().await?;
         Ok(node)
     }
@@ -60,7 +67,7 @@ impl Node {
             let role = format!(
                 r#""node_name": "bench-{port}", "bootstrap_expect": {size}, "retry_join": {others:?}, "retry_interval": "1s""#
             );
-            nodes.push(Node::spawn(&role, free_port()?, *port)?);
+            nodes.push(Node::spawn(Path::new(PROGRAM), &role, free_port()?, *port)?);
         }
         for at in 0..size {
             nodes[at].wait_until_serving().await?;
@@ -78,7 +85,7 @@ impl Node {
         Ok(own["Stats"]["raft"][name].as_str().with_context(|| format!("no statistic {name}"))?.to_owned())
     }
 
-    fn spawn(role: &str, server: u16, gossip: u16) -> Result<Node> {
+    fn spawn(program: &Path, role: &str, server: u16, gossip: u16) -> Result<Node> {
         let dir = folder()?;
         let config = dir.path().join("config.json");
         let (http, dns, grpc) = (free_port()?, free_port()?, free_port()?);
@@ -89,9 +96,9 @@ impl Node {
             dir.path().join("data")
         );
         std::fs::write(&config, settings)?;
-        let child = run(&config)?;
+        let child = run(program, &config)?;
         let at = |port| SocketAddr::from((Ipv4Addr::LOCALHOST, port));
-        Ok(Node { child, http: at(http), dns: at(dns), grpc: at(grpc), config, dir })
+        Ok(Node { child, http: at(http), dns: at(dns), grpc: at(grpc), program: program.to_owned(), config, dir })
     }
 
     /// Waits until the node answers a default read, and returns the time this took.
@@ -119,7 +126,7 @@ impl Node {
 
     /// Restarts the process on the same data folder, without waiting until it responds.
     pub(crate) fn start_again(&mut self) -> Result<()> {
-        self.child = run(&self.config)?;
+        self.child = run(&self.program, &self.config)?;
         Ok(())
     }
 
@@ -141,8 +148,8 @@ impl Node {
     }
 }
 
-fn run(config: &Path) -> Result<Child> {
-    Command::new(env!("CARGO_BIN_EXE_callboard"))
+fn run(program: &Path, config: &Path) -> Result<Child> {
+    Command::new(program)
         .args(["agent", "-config-file"])
         .arg(config)
         .stdout(Stdio::null())

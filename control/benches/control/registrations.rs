@@ -1,6 +1,7 @@
 //! What a registration and a heartbeat cost, at 16 connections: as the SDK sends them, and as Consul's clients do, whose
-//! registrations the agent also stores in its local state.
+//! registrations the agent also stores in its local state. With `CALLBOARD_RELEASED=PATH`, beside the program at that path.
 
+use std::path::PathBuf;
 use std::time::Instant;
 
 use anyhow::{Result, ensure};
@@ -14,35 +15,47 @@ use crate::table::{Aim, Table};
 
 const CONNECTIONS: usize = 16;
 const INSTANCES: usize = 10_000;
+const SERVICES: usize = 1000;
+
+/// Requests per second, and the node's processor time for one in microseconds.
+type Cost = (f64, f64);
 
 pub(crate) async fn measure(table: &mut Table, effort: Effort) -> Result<()> {
+    let released = std::env::var_os("CALLBOARD_RELEASED").map(PathBuf::from);
     for (owner, query) in [("application", "?node=host&node-address=127.0.0.1"), ("agent", "")] {
-        let (mut registrations, mut heartbeats) = (Vec::new(), Vec::new());
+        let (mut ours, mut theirs) = (Vec::new(), Vec::new());
         for _ in 0..effort.rounds {
-            let node = Node::start().await?;
-            let register = move |id: usize| {
-                let (service, check) = (id % 100, r#"{"TTL": "1h", "Status": "passing"}"#);
-                let body = format!(r#"{{"ID": "i{id}", "Name": "s{service}", "Port": {id}, "Check": {check}}}"#);
-                (format!("/v1/agent/service/register{query}"), body)
-            };
-            registrations.push(send(&node, register).await?);
-            let beat = move |id| (format!("/v1/agent/check/pass/service:i{id}{query}"), String::new());
-            heartbeats.push(send(&node, beat).await?);
+            ours.push(round(Node::start().await?, query).await?);
+            if let Some(program) = &released {
+                theirs.push(round(Node::start_program(program).await?, query).await?);
+            }
         }
-        for (what, rounds, aims) in [
-            ("registration", registrations, [Aim::AtLeast(6400.0), Aim::AtMost(200.0)]),
-            ("heartbeat", heartbeats, [Aim::None; 2]),
-        ] {
-            let (rates, times) = rounds.into_iter().unzip();
-            table.add(format!("{what}, owned by the {owner}"), "1/s", rates, aims[0]);
-            table.add(format!("{what}, owned by the {owner}: CPU"), "us", times, aims[1]);
+        let rows = [("registration", [Aim::AtLeast(6400.0), Aim::AtMost(200.0)]), ("heartbeat", [Aim::None; 2])];
+        for (place, (what, aims)) in rows.into_iter().enumerate() {
+            let [(rates, times), (their_rates, their_times)] =
+                [&ours, &theirs].map(|rounds| rounds.iter().map(|round| round[place]).unzip());
+            table.beside(format!("{what}, owned by the {owner}"), "1/s", rates, their_rates, aims[0]);
+            table.beside(format!("{what}, owned by the {owner}: CPU"), "us", times, their_times, aims[1]);
         }
     }
     Ok(())
 }
 
-/// Sends path and body of each instance. Returns the rate, and the node's processor time for one in microseconds.
-async fn send(node: &Node, request: impl Fn(usize) -> (String, String) + Copy + Send + 'static) -> Result<(f64, f64)> {
+/// Registers all instances, and then sends a heartbeat for each.
+async fn round(node: Node, query: &'static str) -> Result<[Cost; 2]> {
+    let register = move |id: usize| {
+        let (service, check) = (id % SERVICES, r#"{"TTL": "1h", "Status": "passing"}"#);
+        let body = format!(
+            r#"{{"ID": "i{id}", "Name": "s{service}", "Address": "127.0.0.1", "Port": {id}, "Check": {check}}}"#
+        );
+        (format!("/v1/agent/service/register{query}"), body)
+    };
+    let beat = move |id| (format!("/v1/agent/check/pass/service:i{id}{query}"), String::new());
+    Ok([send(&node, register).await?, send(&node, beat).await?])
+}
+
+/// Sends path and body of each instance.
+async fn send(node: &Node, request: impl Fn(usize) -> (String, String) + Copy + Send + 'static) -> Result<Cost> {
     let (begun, before) = (Instant::now(), cpu(node.pid())?);
     let mut senders = JoinSet::new();
     for first in 0..CONNECTIONS {
