@@ -1,7 +1,8 @@
 //! Mesh instances of services, and the virtual address of each such service.
 //!
 //! The members are derived from the rows of instances. A service gets the lowest free address of 240.0.0.0/4, which is
-//! reserved (RFC 1112, section 4), and keeps it while it has mesh instances.
+//! reserved (RFC 1112, section 4), and keeps it while one of its mesh instances stays as it is. A command that
+//! changes or replaces the only one gives it the lowest free address again; stored logs and older members rely on that.
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;

@@ -1,7 +1,7 @@
-//! Virtual addresses: a service has one while it has mesh instances, and keeps it.
+//! Virtual addresses: a service has one while it has mesh instances, and keeps it while one of them stays as it is.
 
-use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
+use std::sync::Arc;
 
 use super::*;
 
@@ -64,35 +64,31 @@ fn the_instances_of_a_replaced_node_leave_before_the_new_one_comes() {
     assert_eq!(address(&registry, "web"), Some(Ipv4Addr::new(240, 0, 0, 1)));
 }
 
-/// The registry without the node that a command replaces, if there is one.
-fn without_replaced_node(registry: &Registry, command: &Command) -> Option<Registry> {
-    let Command::Register(registration) = command else { return None };
-    let Registration { node, node_update: NodeUpdate::Put, .. } = &**registration else { return None };
-    let node = registry.namesake(&node.name.folded(), node)?.name.clone();
-    let mut without = registry.clone();
-    apply(&mut without, Command::DeregisterNode { node });
-    Some(without)
+/// Stored logs rely on this order, too.
+#[test]
+fn a_changed_instance_leaves_before_it_joins_again() {
+    let mut registry = Registry::default();
+    for command in [mesh_instance("a", "db"), mesh_instance("b", "web"), deregister("a"), mesh_instance("b", "web")] {
+        apply(&mut registry, command);
+    }
+    assert_eq!(address(&registry, "web"), Some(Ipv4Addr::new(240, 0, 0, 2)), "a repetition changes nothing");
+    apply(&mut registry, mesh_instance("b", "WEB"));
+    assert_eq!(address(&registry, "web"), Some(Ipv4Addr::new(240, 0, 0, 1)));
 }
 
 proptest! {
     #[test]
-    fn an_address_is_stable_while_mesh_instances_exist(history in history()) {
+    fn an_address_is_stable_while_a_mesh_instance_stays(history in history()) {
         let mut registry = Registry::default();
-        let mut before = BTreeMap::<String, _>::new();
         for command in history {
-            let replaces = matches!(command, Command::Restore(_));
-            if let Some(without) = without_replaced_node(&registry, &command) {
-                before.retain(|service, _| address(&without, service).is_some());
-            }
+            let before = registry.clone();
             apply(&mut registry, command);
-            let now: BTreeMap<_, _> = (0..3)
-                .map(|service| format!("svc{service}"))
-                .filter_map(|service| Some((service.clone(), address(&registry, &service)?)))
-                .collect();
-            for (service, address) in &before {
-                prop_assert!(replaces || now.get(service).is_none_or(|now| now == address), "{}", service);
+            for service in ["svc0", "svc1", "svc2"].map(|name| ServiceName::parse(name).unwrap()) {
+                let was_there = |row| before.mesh_service(&service).any(|(_, earlier)| Arc::ptr_eq(earlier, row));
+                if registry.mesh_service(&service).any(|(_, row)| was_there(row)) {
+                    prop_assert_eq!(registry.virtual_address(&service), before.virtual_address(&service), "{}", service);
+                }
             }
-            before = now;
         }
     }
 }
