@@ -41,6 +41,14 @@ pub fn run_inline(mut is_done: impl FnMut() -> bool) {
     }
 }
 
+/// Does some work, and then runs on this thread the tasks that it has woken.
+pub(crate) fn then_run_woken<T>(work: impl FnOnce() -> T) -> T {
+    let mut scope = Scope::enter(false);
+    let output = work();
+    scope.run_woken();
+    output
+}
+
 /// Whether this thread is within [`run_inline`].
 pub(crate) fn is_inline() -> bool {
     MAY_BLOCK.get()
@@ -77,10 +85,7 @@ fn spawn_task<F: Future<Output: Send> + Send + 'static>(future: F, is_observer: 
     tokio::spawn(async move {
         poll_fn(|context| {
             owner.0.owner.register(context.waker());
-            let mut scope = Scope::enter(false);
-            let polled = owner.0.poll();
-            scope.run_woken();
-            polled
+            then_run_woken(|| owner.0.poll())
         })
         .await;
         let result = result.await.expect("a finished task has sent its result");

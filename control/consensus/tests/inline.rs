@@ -10,7 +10,8 @@ use std::time::Duration;
 use std::{fs, io, thread};
 
 use callboard_consensus::folder::{File, Folder};
-use callboard_consensus::{Options, Raft, run_inline};
+use callboard_consensus::machine::CheckpointWriter;
+use callboard_consensus::{Committed, Machine, Options, Raft, run_inline};
 use common::{Journal, numbers, options, start};
 use futures_util::FutureExt as _;
 
@@ -117,4 +118,31 @@ async fn timers_go_on_while_an_inline_write_hangs_and_no_write_is_lost() {
     let count = writer.await.unwrap();
     raft.shutdown().await;
     assert_eq!(start(dir.path()).await.1.lines(), numbers(0..count));
+}
+
+/// Answers with the name of the thread that applies an entry.
+struct ThreadNames;
+
+impl Machine for ThreadNames {
+    fn apply(&mut self, entries: &[Committed<'_>]) -> io::Result<Vec<Vec<u8>>> {
+        Ok(vec![thread::current().name().unwrap().into(); entries.len()])
+    }
+
+    fn checkpoint(&self) -> CheckpointWriter {
+        Box::new(|_| Ok(()))
+    }
+
+    fn restore(&mut self, _: &mut dyn io::Read) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn the_only_voter_applies_entries_on_the_thread_that_wrote_them() {
+    let dir = tempfile::tempdir().unwrap();
+    let raft = Raft::start(options(dir.path()), ThreadNames, None).await.unwrap();
+    // A worker that is still running the engine when a write ends goes on with it.
+    let applied = async { while raft.propose(Vec::new()).await.unwrap().answer != b"callboard-log" {} };
+    tokio::time::timeout(Duration::from_secs(30), applied).await.unwrap();
+    raft.shutdown().await;
 }

@@ -1,8 +1,8 @@
 //! Combines commands that arrive together into one log entry.
 //!
 //! A few entries are in flight at once; while they are written to disk, the next batch collects. A single writer
-//! therefore waits for one disk write, and many concurrent writers share one. At a single server, the writes of a lone
-//! writer are carried out on this task's thread.
+//! therefore waits for one disk write, and many concurrent writers share one. A single server has one entry in flight,
+//! because one thread writes and applies them: that of the log, or for a lone writer that of this task.
 
 use callboard_consensus::run_inline;
 use futures_util::stream::FuturesUnordered;
@@ -19,7 +19,7 @@ use crate::registry::{Command, Outcome};
 const BATCH_MAX: usize = 512;
 /// The largest entry of several commands, in bytes. A single command is limited by the log only.
 const ENTRY_MAX: usize = 2 << 20;
-/// The most entries in flight.
+/// The most entries in flight in a cluster.
 const IN_FLIGHT_MAX: usize = 4;
 /// After this many commands in a row that came alone, there is taken to be one writer.
 const LONE_AFTER: u32 = 8;
@@ -41,10 +41,11 @@ pub(super) async fn run(forwarder: Forwarder, mut queue: mpsc::Receiver<Proposal
     let (mut is_busy, mut came_alone) = (false, 0_u32);
     loop {
         let mut collected = Vec::new();
+        let has_room = in_flight.is_empty() || in_flight.len() < IN_FLIGHT_MAX && !forwarder.is_alone();
         tokio::select! {
             biased;
             Some(()) = in_flight.next() => continue,
-            count = queue.recv_many(&mut collected, BATCH_MAX), if in_flight.len() < IN_FLIGHT_MAX => if count == 0 {
+            count = queue.recv_many(&mut collected, BATCH_MAX), if has_room => if count == 0 {
                 return in_flight.collect().await;
             }
         }

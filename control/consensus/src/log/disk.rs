@@ -4,6 +4,8 @@
 //! order. The first write error is final: every later write gets the same error, because a disk that failed once may have
 //! dropped earlier writes. Used by `store` only.
 //!
+//! At the only voter a durable entry is committed, so the thread also runs the tasks that apply and answer it.
+//!
 //! Within [`crate::run_inline`], an append to a fast disk is written by the calling worker of the runtime. That worker may
 //! be the only one that is awake, so the thread watches such writes, and wakes another worker when one takes long.
 
@@ -16,7 +18,7 @@ use std::time::Duration;
 
 use openraft::storage::IOFlushed;
 use parking_lot::Mutex;
-use tokio::runtime::Handle;
+use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 use tracing::error;
@@ -25,7 +27,7 @@ use super::cache::{LogCache, weight};
 use super::files::Files;
 use super::index::{Index, View};
 use crate::folder::{Folder, unblock};
-use crate::inline::is_inline;
+use crate::inline::{is_inline, then_run_woken};
 use crate::types::{Entry, LogId, Types, Vote};
 
 /// The maximum number of queued commands; further writers wait.
@@ -95,8 +97,10 @@ impl Disk {
             return Ok(disk);
         }
         let writer = Arc::new(Mutex::new(writer));
-        let runtime = Handle::try_current().ok().filter(|runtime| runtime.metrics().num_workers() > 1);
-        disk.writer = runtime.is_some().then(|| Arc::downgrade(&writer));
+        let runtime =
+            Handle::try_current().ok().filter(|runtime| runtime.runtime_flavor() == RuntimeFlavor::MultiThread);
+        let has_other_workers = runtime.as_ref().is_some_and(|runtime| runtime.metrics().num_workers() > 1);
+        disk.writer = has_other_workers.then(|| Arc::downgrade(&writer));
         thread::Builder::new().name("callboard-log".into()).spawn(move || run(&writer, runtime.as_ref()))?;
         Ok(disk)
     }
@@ -170,6 +174,7 @@ enum Watch {
 
 /// The thread.
 fn run(writer: &Mutex<Writer>, runtime: Option<&Handle>) {
+    let _in_runtime = runtime.map(Handle::enter);
     let waker = Waker::from(Arc::new(Unpark(thread::current())));
     loop {
         let Some(mut writer) = writer.try_lock_for(WATCH) else {
@@ -178,7 +183,13 @@ fn run(writer: &Mutex<Writer>, runtime: Option<&Handle>) {
             continue;
         };
         while let Poll::Ready(write) = writer.poll_next(&waker) {
-            if write.is_none_or(|write| writer.execute_timed(write).is_break()) {
+            let is_alone = runtime.is_some() && writer.files.manifest.has_peers != Some(true);
+            let flow = match write {
+                Some(append @ Write::Append(..)) if is_alone => then_run_woken(|| writer.execute_timed(append)),
+                Some(write) => writer.execute_timed(write),
+                None => ControlFlow::Break(()),
+            };
+            if flow.is_break() {
                 writer.commands.close();
                 return;
             }
