@@ -7,7 +7,8 @@
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::future::poll_fn;
-use std::panic::{AssertUnwindSafe, resume_unwind};
+use std::panic::AssertUnwindSafe;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker};
 
@@ -17,7 +18,7 @@ use futures_util::task::AtomicWaker;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
-use tokio::task::JoinHandle;
+use tokio::task::AbortHandle;
 
 /// The most polls of tasks within one [`Scope`]. A proposal needs about ten.
 const POLLS_MAX: usize = 64;
@@ -78,19 +79,48 @@ pub(crate) fn spawn_observer<F: Future<Output: Send> + Send + 'static>(future: F
 
 fn spawn_task<F: Future<Output: Send> + Send + 'static>(future: F, is_observer: bool) -> JoinHandle<F::Output> {
     let (send, result) = oneshot::channel();
-    // A panic belongs to the task, on whichever thread it runs. The receiver is gone only if the task was aborted.
-    let future = AssertUnwindSafe(future).catch_unwind().map(|result| drop(send.send(result))).boxed();
+    // A panic belongs to the task, on whichever thread it runs. Nobody need wait for the result.
+    let future = AssertUnwindSafe(future).catch_unwind();
+    let future = future.map(|result| drop(send.send(result.map_err(|_| JoinError::Panicked)))).boxed();
     let owner =
         Owner(Arc::new(Task { state: Mutex::new(State::Waiting(future)), owner: AtomicWaker::new(), is_observer }));
-    tokio::spawn(async move {
-        poll_fn(|context| {
-            owner.0.owner.register(context.waker());
-            then_run_woken(|| owner.0.poll())
-        })
-        .await;
-        let result = result.await.expect("a finished task has sent its result");
-        result.unwrap_or_else(|panic| resume_unwind(panic))
-    })
+    let task = tokio::spawn(poll_fn(move |context| {
+        owner.0.owner.register(context.waker());
+        then_run_woken(|| owner.0.poll())
+    }));
+    JoinHandle { result, task: task.abort_handle() }
+}
+
+/// The result of a task, which is there as soon as the task has ended. The engine relies on that: it panics if the first caller
+/// that waits for its end gives up.
+pub struct JoinHandle<T> {
+    result: oneshot::Receiver<Result<T, JoinError>>,
+    task: AbortHandle,
+}
+
+/// Why a task has no result.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum JoinError {
+    /// It panicked.
+    #[error("the task panicked")]
+    Panicked,
+    /// It was aborted, or its runtime has stopped.
+    #[error("the task was aborted")]
+    Aborted,
+}
+
+impl<T> JoinHandle<T> {
+    pub(crate) fn abort(&self) {
+        self.task.abort();
+    }
+}
+
+impl<T> Future for JoinHandle<T> {
+    type Output = Result<T, JoinError>;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        self.result.poll_unpin(context).map(|result| result.unwrap_or(Err(JoinError::Aborted)))
+    }
 }
 
 struct Task {
@@ -268,7 +298,7 @@ mod tests {
         assert!(inline(ask(&questions)).await);
         assert!(!ask(&questions).await);
         inline(async { drop(questions) }).await;
-        assert_eq!(task.await.unwrap(), 3, "a task that ends inline is joined");
+        assert_eq!(task.now_or_never(), Some(Ok(3)), "a task that ends inline is joined at once");
     }
 
     #[tokio::test]
@@ -328,7 +358,7 @@ mod tests {
         let task = spawn(async { assert!(woken.await.is_err() || !is_inline()) });
         tokio::task::yield_now().await;
         inline(async { wake.send(()).unwrap() }).await;
-        assert!(task.await.unwrap_err().is_panic());
+        assert_eq!(task.await, Err(JoinError::Panicked));
     }
 
     #[tokio::test]
@@ -346,5 +376,6 @@ mod tests {
         inline(async { wake.send(()).unwrap() }).await;
         task.abort();
         assert!(released.await.is_err());
+        assert_eq!(task.await, Err(JoinError::Aborted));
     }
 }

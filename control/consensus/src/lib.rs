@@ -59,7 +59,7 @@ mod types;
 pub use checkpoint_transfer::{CheckpointReader, CheckpointReceiver};
 pub use data_dir::OUTDATED;
 pub use error::Error;
-pub use inline::{before_long_work, run_inline, spawn};
+pub use inline::{JoinError, JoinHandle, before_long_work, run_inline, spawn};
 pub use machine::{Committed, Machine};
 pub use options::{Bootstrap, Options};
 pub use raft::{Barrier, Proposed, Raft};

@@ -11,8 +11,8 @@ use crate::inline;
 pub(crate) struct Runtime(TokioRuntime);
 
 impl AsyncRuntime for Runtime {
-    type JoinError = <TokioRuntime as AsyncRuntime>::JoinError;
-    type JoinHandle<T: Send + 'static> = <TokioRuntime as AsyncRuntime>::JoinHandle<T>;
+    type JoinError = inline::JoinError;
+    type JoinHandle<T: Send + 'static> = inline::JoinHandle<T>;
     type Sleep = <TokioRuntime as AsyncRuntime>::Sleep;
     type Instant = <TokioRuntime as AsyncRuntime>::Instant;
     type TimeoutError = <TokioRuntime as AsyncRuntime>::TimeoutError;
@@ -44,7 +44,7 @@ impl AsyncRuntime for Runtime {
     }
 
     fn is_panic(error: &Self::JoinError) -> bool {
-        TokioRuntime::is_panic(error)
+        *error == inline::JoinError::Panicked
     }
 
     fn thread_rng() -> Self::ThreadLocalRng {
