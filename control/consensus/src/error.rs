@@ -139,7 +139,7 @@ pub enum Error {
         reason: String,
     },
     /// A message from another node could not be decoded. Nothing changed.
-    #[error("malformed message from another node:  {reason}")]
+    #[error("malformed message from another node: {reason}")]
     Malformed {
         /// What is wrong with it.
         reason: String,

@@ -11,13 +11,14 @@ use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
     VoteRequest, VoteResponse,
 };
-use openraft::{BasicNode, OptionalSend, RaftNetworkFactory, RaftNetworkV2};
+use openraft::{BasicNode, LogIdOptionExt as _, OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::checkpoint::{Checkpoint, Snapshot};
 use crate::checkpoint_transfer::CheckpointReader;
 use crate::codec::{decode, encode};
+use crate::log::LogStore;
 use crate::status::Peer;
 use crate::transport::{Rpc, Transport, Unreachable};
 use crate::types::{Types, Vote};
@@ -28,6 +29,7 @@ pub(crate) struct Network {
     /// How long a follower may take to store entries. The engine's limit is less than a heartbeat interval, which a busy
     /// disk exceeds.
     pub(crate) append_max: Duration,
+    pub(crate) log: LogStore,
 }
 
 impl Network {
@@ -36,6 +38,7 @@ impl Network {
             to: Peer { id, address: node.addr.clone() },
             append,
             append_max: self.append_max,
+            log: self.log.clone(),
             transport: self.transport.clone(),
         }
     }
@@ -59,6 +62,7 @@ pub(crate) struct Client {
     /// The kind that appends are sent as: the engine's heartbeats are empty appends.
     append: Rpc,
     append_max: Duration,
+    log: LogStore,
     transport: Option<Arc<dyn Transport>>,
 }
 
@@ -93,6 +97,11 @@ impl RaftNetworkV2<Types> for Client {
         rpc: AppendEntriesRequest<Types>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
+        let is_purged = || rpc.prev_log_id.next_index() < self.log.purged().next_index();
+        if self.append == Rpc::Append && rpc.entries.is_empty() && is_purged() {
+            // The engine may purge entries that a stream which it has given up is about to send. Only an error ends that one.
+            return Err(unreachable(&"the next entries were purged").into());
+        }
         let within = if self.append == Rpc::Append { self.append_max } else { option.soft_ttl() };
         #[cfg(feature = "bugs")]
         if crate::bugs::Bug::OverlappingChanges.is_on()
@@ -145,5 +154,51 @@ impl RaftNetworkV2<Types> for Client {
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<Types>, RPCError<Types>> {
         self.call(Rpc::TransferLeader, &req, option.soft_ttl()).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use openraft::RaftLogReader as _;
+    use openraft::storage::{RaftLogStorage as _, RaftLogStorageExt as _};
+    use openraft::testing::{blank_ent, log_id};
+
+    use super::*;
+    use crate::machine::Nothing;
+    use crate::{Bootstrap, Options, Raft};
+
+    fn append(after: u64, indexes: &[u64]) -> AppendEntriesRequest<Types> {
+        AppendEntriesRequest {
+            vote: Vote::new_committed(1, 1),
+            prev_log_id: Some(log_id::<Types>(1, 1, after)),
+            entries: indexes.iter().map(|index| blank_ent::<Types>(1, 1, *index)).collect(),
+            leader_commit: None,
+        }
+    }
+
+    #[tokio::test]
+    async fn a_stream_whose_next_entries_are_purged_sends_no_later_ones_and_fails() {
+        let mut log = LogStore::in_memory();
+        log.blocking_append((0..9).map(|index| blank_ent::<Types>(1, 1, index))).await.unwrap();
+        log.purge(log_id::<Types>(1, 1, 5)).await.unwrap();
+        assert_eq!(log.limited_get_log_entries(5, 9).await.unwrap().len(), 0);
+        assert_eq!(log.limited_get_log_entries(6, 9).await.unwrap().len(), 3);
+        let network = Network { transport: None, append_max: Duration::ZERO, log };
+        for (rpc, after, expected) in
+            [(Rpc::Append, 4, "purged"), (Rpc::Append, 5, "no transport"), (Rpc::Heartbeat, 4, "no transport")]
+        {
+            let mut client = network.client(2, &BasicNode::default(), rpc);
+            let error = client.append_entries(append(after, &[]), RPCOption::new(Duration::ZERO)).await.unwrap_err();
+            assert!(error.to_string().contains(expected), "{rpc:?} after {after}: {error}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_follower_refuses_entries_that_would_leave_a_gap() {
+        let raft =
+            Raft::start(Options { bootstrap: Bootstrap::Wait, ..Options::default() }, Nothing, None).await.unwrap();
+        let refused = raft.answer(Rpc::Append, &encode(&append(3, &[6, 7])).unwrap()).await.unwrap_err();
+        assert_eq!(refused.to_string(), "malformed message from another node: entry 6 in the place of entry 4");
+        raft.answer(Rpc::Append, &encode(&append(3, &[4, 5])).unwrap()).await.unwrap();
     }
 }

@@ -14,7 +14,7 @@ use openraft::errors::{ClientWriteError, ForwardReason, ForwardToLeader, Lineari
 use openraft::impls::ProgressResponder;
 use openraft::impls::leader_id_adv::LeaderId;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, ClientWriteResponse, VoteRequest, VoteResponse};
-use openraft::{BasicNode, LinearizerOption, ReadPolicy};
+use openraft::{BasicNode, LinearizerOption, LogIdOptionExt as _, ReadPolicy};
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, oneshot, watch};
 use tokio::time::Instant;
@@ -339,6 +339,12 @@ impl Raft {
 
     async fn append(&self, request: AppendEntriesRequest<Types>) -> Result<AppendEntriesResponse<Types>, Error> {
         let Shared { engine, abstention, quiet, log, .. } = &*self.shared;
+        // A leader of an earlier release may skip entries that it has purged, and the engine would store the rest.
+        let expected = request.prev_log_id.next_index();
+        if let Some(first) = request.entries.first().map(|entry| entry.log_id.index).filter(|first| *first != expected)
+        {
+            return Err(Error::Malformed { reason: format!("entry {first} in the place of entry {expected}") });
+        }
         let repairs = abstention.is_repaired_by(&request);
         let answer = engine.append_entries(request).await.map_err(|error| self.failed(error))?;
         if !matches!(answer, AppendEntriesResponse::HigherVote(_)) {

@@ -97,7 +97,7 @@ pub(crate) async fn run(
     part: Part,
 ) -> Result<Raft, Error> {
     let Opened { dir, node_id, log, checkpoints, mut state, applied } = opened;
-    let network = Network { transport, append_max: options.election_max };
+    let network = Network { transport, append_max: options.election_max, log: log.clone() };
     let followed = log.vote().is_some_and(|vote| vote.committed && vote.leader_id.node_id != node_id);
     let lease = if followed || log.needs_repair { options.election_max } else { Duration::ZERO };
     let abstention = Abstention::new(Instant::now() + lease, log.needs_repair);

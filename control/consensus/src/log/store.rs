@@ -69,6 +69,11 @@ impl LogStore {
         self.cache.lock().last
     }
 
+    /// The last entry that was removed from the beginning.
+    pub(crate) fn purged(&self) -> Option<LogId> {
+        self.cache.lock().purged
+    }
+
     /// The last entry that a restart finds, 0 without a disk.
     pub(crate) fn last_durable(&self) -> u64 {
         if self.disk.is_some() { self.cache.lock().last_durable() } else { 0 }
@@ -137,6 +142,10 @@ impl RaftLogReader<Types> for LogStore {
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, io::Error> {
         let mut entries = self.read_some(start..end.min(start.saturating_add(READ_ENTRIES_MAX))).await?;
+        if entries.first().is_some_and(|first| first.log_id.index != start) {
+            // The engine would send them as if they began at `start`. See `network` for what ends its attempts.
+            return Ok(Vec::new());
+        }
         let mut bytes = 0;
         let fits = entries.iter().take_while(|entry| {
             bytes += weight(entry);
