@@ -327,3 +327,14 @@ pub(crate) fn config(options: &Options) -> Result<Config, Error> {
     };
     config.validate().map_err(|error| Error::Settings { reason: error.to_string() })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_heartbeat_may_take_longer_on_a_slow_network() {
+        let limit = |factor| config(&Options::default().with_timeouts_times(factor)).unwrap().heartbeat_interval;
+        assert_eq!([1, 2, 5, 10].map(limit), [125, 125, 250, 500]);
+    }
+}

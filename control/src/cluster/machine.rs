@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::io::{Error, ErrorKind, Read, Result};
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 
 use arc_swap::ArcSwap;
 use callboard_consensus::machine::CheckpointWriter;
@@ -68,13 +68,10 @@ fn read(entry: &Committed<'_>, own: &WriteOutcomes) -> Result<Vec<Command>> {
     }
 }
 
-/// Applies a command. The heartbeats must not wait for one that may touch the whole state.
-fn apply(registry: &mut Registry, command: Command, changed: &mut ChangedTopics) -> Outcome {
+/// Whether a command may touch the whole state, so that heartbeats must not wait for it.
+fn may_take_long(command: &Command) -> bool {
     use Command::{DeregisterNode, KvDeletePrefix, Restore, Txn};
-    if matches!(command, DeregisterNode { .. } | KvDeletePrefix { .. } | Restore(_) | Txn(_)) {
-        before_long_work();
-    }
-    registry.apply(command, changed)
+    matches!(command, DeregisterNode { .. } | KvDeletePrefix { .. } | Restore(_) | Txn(_))
 }
 
 /// Applies entries in order and returns their encoded outcomes. An entry whose application panics is refused as a whole:
@@ -118,6 +115,13 @@ fn apply_all(
 
 impl Machine for RegistryMachine {
     fn apply(&mut self, entries: &[Committed<'_>]) -> Result<Vec<Vec<u8>>> {
+        let announced = Once::new();
+        let apply = |registry: &mut Registry, command: Command, changed: &mut ChangedTopics| {
+            if may_take_long(&command) {
+                announced.call_once(before_long_work);
+            }
+            registry.apply(command, changed)
+        };
         let (answers, changed) = apply_all(&mut self.registry, entries, &self.outcomes, apply)?;
         if !changed.is_empty() {
             // Lock delays start before readers can see that the locks are free.

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use super::entry::{Key, Writer};
 
 /// Two registrations within this time begin a burst.
-const BEGIN_WITHIN: Duration = Duration::from_millis(20);
+pub(super) const BEGIN_WITHIN: Duration = Duration::from_millis(20);
 /// How often the services of a burst are stored. So long a pause ends it.
 pub(super) const STORE_INTERVAL: Duration = Duration::from_millis(100);
 

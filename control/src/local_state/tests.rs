@@ -13,7 +13,7 @@ use proptest::prelude::*;
 
 use super::adopt::{is_new_service, registered_on};
 use super::attempt::Attempt;
-use super::burst::{Admission, Burst, STORE_INTERVAL};
+use super::burst::{Admission, BEGIN_WITHIN, Burst};
 use super::effect::{Effect, added, after};
 use super::entries::Entries;
 use super::entry::{Entry, Key, Registered, Writer};
@@ -457,7 +457,8 @@ fn after_a_restart_only_a_recent_heartbeat_counts() {
 fn the_registry_stands_for_the_effect_only_of_a_new_service_that_it_has_unchanged() {
     let (empty, command) = (Registry::default(), register(Some(instance(1, 80)), vec![check(1, 1, 10)], false));
     let written = after(&empty, &command).unwrap();
-    assert!(added(&empty, &command, &written).is_some());
+    let (rows, mut entries) = (added(&empty, &command, &written).unwrap(), Host::new().entries);
+    assert_eq!([entries.add(rows.clone()), entries.add(rows)], [Some(Key::Service(instance_id(1))), None]);
     assert!(added(&written, &command, &written).is_none(), "this node may know more checks of it");
     assert!(added(&empty, &command, &empty).is_none(), "another client removed it meanwhile");
     for (port, checks) in [(81, vec![check(1, 1, 10)]), (80, vec![check(1, 1, 20)]), (80, vec![check(2, 1, 10)])] {
@@ -493,7 +494,7 @@ fn an_interrupted_burst_takes_over_its_services_and_no_others() {
 #[test]
 fn a_burst_lasts_until_all_its_services_are_stored() {
     let (mut burst, start, keys) = (Burst::None, Instant::now(), vec![Key::Service(instance_id(1))]);
-    let admitted = [0, 2, 2, 2].map(|pauses| burst.admit(&Writer::Client, start + STORE_INTERVAL * pauses));
+    let admitted = [0, 1, 1, 1].map(|pauses| burst.admit(&Writer::Client, start + BEGIN_WITHIN * pauses));
     assert_eq!(admitted, [Admission::Alone, Admission::Alone, Admission::Begin, Admission::Alone]);
     burst = Burst::Open { writer: Some(Writer::Client), running: 0, unstored: Vec::new() };
     assert_eq!([Writer::Client, Writer::Node].map(|by| burst.admit(&by, start)), [Admission::Joined, Admission::Alone]);
