@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
 use callboard_tests::http::Http;
-use callboard_tests::member::{LONG, Member, downgrade, text, wait_for_leader};
+use callboard_tests::member::{LONG, Member, downgrade, has_settled_voters, text, wait_for_leader};
 use callboard_tests::{binaries, wait};
 
 /// The number of writers.
@@ -18,11 +18,7 @@ const WRITERS: usize = 4;
 
 /// Whether a member reports all three servers as healthy voters.
 fn is_healthy(member: &Member) -> bool {
-    let health =
-        member.http.request("GET", "/v1/operator/autopilot/health", b"").ok().filter(|reply| reply.status == 200);
-    let Some(health) = health.map(|reply| reply.json()) else { return false };
-    let rows = health["Servers"].as_array().cloned().unwrap_or_default();
-    rows.len() == 3 && rows.iter().all(|row| row["Voter"] == true && row["Healthy"] == true)
+    member.get("/v1/operator/autopilot/health").is_some_and(|health| has_settled_voters(&health, 3))
 }
 
 /// Restarts a server with another program on the same data folder, as a service manager does.

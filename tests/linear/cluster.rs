@@ -12,7 +12,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use callboard_tests::http::Connection;
-use callboard_tests::member::{LONG, Member, text};
+use callboard_tests::member::{LONG, Member, has_settled_voters, text};
 use callboard_tests::network::Network;
 use callboard_tests::servers::three_servers;
 use callboard_tests::wait;
@@ -56,13 +56,12 @@ impl Stage {
         wait::until("a healthy cluster", LONG * 2, || {
             let health = self.servers[1].get("/v1/operator/autopilot/health")?;
             let rows = health["Servers"].as_array()?;
-            let fits = |key: &str| rows.iter().filter(|row| row[key] == true).count() == 3;
             let leader = rows.iter().find(|row| row["Leader"] == true)?["Name"].clone();
             let known = self
                 .servers
                 .iter()
                 .all(|server| server.get("/v1/status/leader").is_some_and(|leader| !text(&leader).is_empty()));
-            (known && fits("Healthy") && fits("Voter")).then_some(())?;
+            (known && has_settled_voters(&health, 3)).then_some(())?;
             self.servers.iter().position(|server| leader == server.name.as_str())
         })
     }

@@ -192,16 +192,22 @@ pub fn downgrade(folder: &Path) {
     assert!(process.wait(LONG).success(), "{}", process.stderr());
 }
 
-/// Waits until the leader counts all of the servers as healthy voters.
+/// Whether a report of autopilot shows this many healthy voters, of which a minority may fail. A server is listed as a voter
+/// as soon as its promotion begins; until that is committed, the cluster also needs a majority of the former voters.
+#[must_use]
+pub fn has_settled_voters(health: &Value, count: usize) -> bool {
+    let rows = health["Servers"].as_array().into_iter().flatten();
+    rows.filter(|row| row["Voter"] == true && row["Healthy"] == true).count() == count
+        && health["FailureTolerance"] == (count - 1) / 2
+}
+
+/// Waits until all of the servers are healthy voters, and a minority of them may fail.
 ///
 /// # Panics
 /// When this takes too long.
 pub fn wait_for_voters(servers: &[Member]) {
-    let voters = |server: &Member| {
-        let health = server.get("/v1/operator/autopilot/health")?;
-        Some(health["Servers"].as_array()?.iter().filter(|row| row["Voter"] == true && row["Healthy"] == true).count())
-    };
     wait::until_true("all servers to vote", 2 * LONG, || {
-        servers.iter().any(|server| voters(server) == Some(servers.len()))
+        let mut reports = servers.iter().filter_map(|server| server.get("/v1/operator/autopilot/health"));
+        reports.any(|health| has_settled_voters(&health, servers.len()))
     });
 }
