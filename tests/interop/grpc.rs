@@ -7,7 +7,7 @@ use std::io::Write as _;
 use std::path::Path;
 use std::process::{ChildStdin, Command};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use callboard::balance::{Balancer, PickRequest, Policy, hash};
 use callboard::catalog::Snapshot;
@@ -355,9 +355,12 @@ fn a_client_agent_passes_streams_on_to_another_server_when_one_fails() {
         let at = wait::until("a server to answer the stream", LIMIT, || servers.iter().position(has_stream));
         let failed = servers.remove(at);
         failed.process.signal(signal);
+        let begun = Instant::now();
         late.register(&agent.http, "greeter", &json!({}));
         names.push(late.name);
         calls.until_only("a change to arrive by another server", &names);
+        // The agent notices a hang within 10 s. A server holds back the clients of another registry for longer.
+        assert!(begun.elapsed() < Duration::from_secs(22), "the change took {:?}", begun.elapsed());
         if signal == Signal::STOP {
             failed.process.signal(Signal::CONT);
             servers.push(failed);

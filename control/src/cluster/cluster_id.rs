@@ -7,6 +7,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
@@ -17,6 +18,20 @@ use crate::private_files;
 const FILE: &str = "cluster-id";
 /// How often the statement of the leader is compared with the stored id.
 const INTERVAL: Duration = Duration::from_secs(1);
+/// The first such pause after a change of the leader. It doubles up to [`INTERVAL`].
+const INTERVAL_MIN: Duration = Duration::from_millis(10);
+/// How long a node that knows a leader waits for the id.
+const WAIT_MAX: Duration = Duration::from_secs(3);
+
+impl Cluster {
+    /// Waits until this node knows the id, but not for long: a leader of release 0.3.0 states none.
+    pub async fn wait_for_id(&self) {
+        let deadline = Instant::now() + WAIT_MAX;
+        while self.id().is_empty() && Instant::now() < deadline {
+            tokio::time::sleep(INTERVAL_MIN).await;
+        }
+    }
+}
 
 /// The path of the file.
 pub(super) fn path(data_dir: &Path) -> PathBuf {
@@ -32,6 +47,7 @@ pub(super) fn stored(path: &Path) -> String {
 /// Keeps the id equal to that of the leader, until stopped.
 pub(super) async fn run(cluster: Cluster, path: Option<PathBuf>, stop: CancellationToken) {
     let mut leadership = cluster.forwarder.raft.subscribe_leadership();
+    let mut pause = INTERVAL_MIN;
     loop {
         leadership.borrow_and_update();
         let own = cluster.id();
@@ -46,8 +62,11 @@ pub(super) async fn run(cluster: Cluster, path: Option<PathBuf>, stop: Cancellat
         }
         tokio::select! {
             () = stop.cancelled() => return,
-            changed = leadership.changed() => if changed.is_err() { return },
-            () = tokio::time::sleep(INTERVAL), if own.is_empty() || !cluster.is_leader() => {}
+            changed = leadership.changed() => match changed {
+                Ok(()) => pause = INTERVAL_MIN,
+                Err(_) => return,
+            },
+            () = tokio::time::sleep(pause), if own.is_empty() || !cluster.is_leader() => pause = INTERVAL.min(pause * 2),
         }
     }
 }

@@ -128,11 +128,14 @@ impl ClientStream {
     async fn next(&mut self) -> Result<Option<DiscoveryResponse>, Status> {
         let stop = self.xds.stop.clone();
         loop {
-            if let Some(response) = self.due() {
+            let held_until = self.knows_more().then(|| self.xds.started + STARTING);
+            if held_until.is_none()
+                && let Some(response) = self.due()
+            {
                 self.xds.telemetry.xds().responses.inc();
                 return Ok(Some(response));
             }
-            let tick = self.next_tick();
+            let tick = held_until.unwrap_or_else(|| self.next_tick());
             tokio::select! {
                 request = self.requests.message() => match request {
                     Ok(Some(request)) => self.take(request).await?,
@@ -200,13 +203,13 @@ impl ClientStream {
         if is_new { self.refresh().await } else { Ok(()) }
     }
 
-    /// Waits until this node has applied its log and knows a leader, so that no client gets an earlier state.
+    /// Waits until this node has applied its log and knows a leader, so that no client gets an earlier state. Versions
+    /// contain the id of the cluster: without it, the next server would take them for those of another registry.
     async fn until_ready(&self) -> Result<(), Status> {
         use callboard_proto::api::query::Consistency;
-        match self.xds.cluster.query(Consistency::Leader).await {
-            Ok(_) => Ok(()),
-            Err(error) => Err(Status::unavailable(error.to_string())),
-        }
+        self.xds.cluster.query(Consistency::Leader).await.map_err(|error| Status::unavailable(error.to_string()))?;
+        self.xds.cluster.wait_for_id().await;
+        Ok(())
     }
 
     /// Computes what the client should have in the present state.
@@ -241,9 +244,6 @@ impl ClientStream {
     /// The next response, if one is due.
     fn due(&mut self) -> Option<DiscoveryResponse> {
         let client = self.client.as_ref()?;
-        if self.knows_more() {
-            return None;
-        }
         let is_envoy = client.kind == ClientKind::Envoy;
         let order = match is_envoy {
             true => Kind::ALL,
