@@ -109,6 +109,7 @@ impl Reloader {
     pub async fn follow_files(self: Arc<Self>, stop: CancellationToken) {
         let mut seen = self.fingerprint();
         let mut ticks = tokio::time::interval(LOOK_INTERVAL);
+        ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
             tokio::select! {
                 _ = ticks.tick() => {}

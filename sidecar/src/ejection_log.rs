@@ -16,6 +16,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(250);
 pub(crate) async fn run(directory: Arc<Directory>) {
     let mut ejected: HashMap<(String, EndpointKey), String> = HashMap::new();
     let mut looks = tokio::time::interval(LOOK_EVERY);
+    looks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         looks.tick().await;
         let mut still = HashMap::new();

@@ -429,6 +429,7 @@ fn reload(config: &mut Config, new: Config, ports: &mut Ports) {
 async fn close_unused(directory: Arc<Directory>, worker: Option<Arc<Worker>>, idle: Duration) {
     let Some(worker) = worker else { return };
     let mut interval = tokio::time::interval(Duration::from_secs(15));
+    interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         interval.tick().await;
         directory.close_unused(worker.ticks.load(std::sync::atomic::Ordering::Relaxed), idle.as_secs());

@@ -51,6 +51,7 @@ pub async fn watch(checks: Checks, stop: CancellationToken) {
     let mut members = cluster.gossip().subscribe();
     let mut leads = false;
     let mut reaping = tokio::time::interval(watcher.checks.shared.settings.reap_interval);
+    reaping.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     watcher.apply_changes(&stop).await;
     loop {
         let next = watcher.next_due();

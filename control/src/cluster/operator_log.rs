@@ -20,6 +20,7 @@ pub(super) async fn run(cluster: Cluster, expect: Option<u32>, stop: Cancellatio
     let mut status = cluster.subscribe();
     let (mut before, mut voters) = (Leadership::default(), Vec::<Peer>::new());
     let mut repeat = tokio::time::interval_at(tokio::time::Instant::now() + REPEAT, REPEAT);
+    repeat.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         let now = leadership.borrow_and_update().clone();
         let members = cluster.members();

@@ -131,6 +131,7 @@ impl GossipTask {
     pub(super) async fn run(mut self, mut requests: mpsc::Receiver<TaskRequest>, stop: CancellationToken) {
         let mut datagram = vec![0; 64 * 1024];
         let mut removal = tokio::time::interval(REMOVAL_INTERVAL);
+        removal.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut probing = tokio::time::interval(PROBE_INTERVAL);
         probing.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let socket = self.socket.clone();
