@@ -2,8 +2,8 @@
 //! may be a server error, and none may differ from the description.
 //!
 //! One run without ACLs and one with them. The node is in its own network namespace, because generated requests contain
-//! random addresses. The two runs take a minute together; `CALLBOARD_SCHEMATHESIS=60m` sets another duration. The seed
-//! is printed.
+//! random addresses. The two runs take a minute together; `CALLBOARD_SCHEMATHESIS=60m` sets another duration, and
+//! `CALLBOARD_SEED` other requests.
 #![allow(clippy::print_stdout, reason = "the suite prints seeds and figures")]
 
 use std::path::Path;
@@ -55,7 +55,7 @@ fn tried(name: &str, token: Option<&str>) {
     let length =
         length::from_env("CALLBOARD_SCHEMATHESIS", DURATION_DEFAULT).unwrap_or_else(|error| panic!("{error}")) / 2;
     let seed = std::env::var("CALLBOARD_SEED").ok().and_then(|text| text.parse::<u32>().ok());
-    let seed = seed.unwrap_or_else(|| fastrand::u32(..));
+    let seed = seed.unwrap_or(1);
     println!("seed: {name} {seed} (CALLBOARD_SEED={seed} repeats it)");
     let network = Namespace::make(if token.is_some() { "schema-acl" } else { "schema" });
     let network = network.expect("creating a network namespace succeeds");

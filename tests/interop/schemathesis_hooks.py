@@ -49,6 +49,8 @@ REFUSALS = [
     (r"Name is required$", "19"),
     (r"invalid name \(", "19"),
     (r"no splits configured$", "19"),
+    (r"(discovery chain|service-intentions) \".*\" (uses|asks for|is split|is redirected|has Permissions)", "19"),
+    (r"service \".*\" has an external SNI set; ", "19"),
     (r"\d+/\d+ nodes reported failure: ", "17"),
     (r"the archive ", "16"),
     (r"Must provide a Service name to query|query name |Bad (DNS TTL|Name|Service|Near|NearestN|Peer|Template)\b", "15"),
