@@ -113,6 +113,9 @@ pub struct Check {
     pub modified: Index,
 }
 
+// No limit of a valid definition is NaN. With this, two `Arc`s of one row are equal without a look at its fields.
+impl Eq for Check {}
+
 impl Check {
     /// The accessor id of the token that an alias check of an agent reads with; empty if none was recorded.
     #[must_use]

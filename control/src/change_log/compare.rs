@@ -174,7 +174,7 @@ impl Difference {
 
 /// Whether the instance of a check, or for a check of a node the node, is registered.
 fn is_registered(registry: &Registry, check: &Check) -> bool {
-    let found = registry.instances_on(&check.node).any(|instance| instance.id == check.instance);
+    let found = registry.instance(&check.node, check.instance.as_str()).is_some();
     found || check.instance.is_none() && registry.node(&check.node).is_some()
 }
 
