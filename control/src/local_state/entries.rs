@@ -12,6 +12,7 @@ use super::adopt::{registered_on, registers_itself};
 use super::attempt::Attempt;
 use super::effect::Effect;
 use super::entry::{Entry, Key, Registered, Writer, is_of_agent, same_check, same_service};
+use super::row_addresses::RowAddresses;
 use crate::identity::CONSUL_SERVICE;
 use crate::registry::{Command, Missing, NodeUpdate, Prune, Registration, Registry};
 
@@ -166,8 +167,10 @@ impl Entries {
 
     /// The commands that bring the registry in line, by entry. `node` is the row of this node.
     pub(super) fn missing_in(&self, registry: &Registry, node: impl Fn() -> Node) -> Vec<(Key, Vec<Command>)> {
+        let rows = RowAddresses::on(registry, &self.node);
         let commands = |(key, entry): (&Key, &Entry)| {
             let commands = match entry {
+                Entry::Registered(registered) if rows.contains_all_of(registered) => Vec::new(),
                 Entry::Registered(registered) => self.register(registered, registry, &node),
                 Entry::Deregistered(_) if self.is_in(key, registry) => vec![self.deregister(key)],
                 Entry::Deregistered(_) => Vec::new(),
@@ -264,10 +267,11 @@ impl Entries {
     /// Takes over what the registry knows better: the status of checks, and tags that others may change. Returns the
     /// keys of changed entries.
     pub(super) fn follow(&mut self, registry: &Registry) -> Vec<Key> {
-        let (node, mut changed) = (self.node.clone(), Vec::new());
+        let (rows, mut changed) = (RowAddresses::on(registry, &self.node), Vec::new());
         for (key, entry) in &mut self.by_key {
             if let Entry::Registered(ours) = entry
-                && ours.follow(&node, registry)
+                && !rows.contains_all_of(ours)
+                && ours.follow(&self.node, registry)
             {
                 changed.push(key.clone());
             }

@@ -19,6 +19,7 @@ mod full_sync;
 mod handle;
 mod journal;
 mod record;
+mod row_addresses;
 mod run_to_end;
 mod sync;
 #[cfg(test)]

@@ -356,6 +356,15 @@ impl Registry {
             .filter_map(|((node, id), instance)| self.checks.get(&(node.clone(), instance.clone(), id.clone())))
     }
 
+    /// The same by instance and id, which needs no search for each.
+    pub fn checks_by_instance<'a>(&'a self, node: &NodeName) -> impl Iterator<Item = &'a Arc<Check>> + use<'a> {
+        let key = node.folded();
+        self.checks
+            .range((key.clone(), InstanceId::none(), CheckId::none())..)
+            .take_while(move |((node, ..), _)| *node == key)
+            .map(|(_, check)| check)
+    }
+
     /// All checks, by node and id.
     pub fn checks(&self) -> impl Iterator<Item = &Arc<Check>> {
         self.check_owners

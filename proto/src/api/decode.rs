@@ -4,6 +4,7 @@
 //! the struct uses. Null means the zero value. The keys of free maps (Meta, Header) are kept as written. An error
 //! contains the path of the field.
 
+use std::borrow::Cow;
 use std::fmt;
 
 use serde::de::{self, DeserializeOwned, DeserializeSeed, IntoDeserializer, MapAccess, SeqAccess, Visitor};
@@ -137,11 +138,11 @@ impl Loose {
                 }
             };
             // The last spelling of a field wins, as with any repeated key.
-            if let Some(place) = known.iter().position(|(seen, ..): &(String, String, Value)| seen == field) {
+            if let Some(place) = known.iter().position(|(seen, ..): &(Cow<'_, str>, String, Value)| seen == field) {
                 known.remove(place);
             }
             if !value.is_null() {
-                known.push(((*field).to_owned(), name, value));
+                known.push((Cow::Borrowed(*field), name, value));
             }
         }
         Ok(Entries { entries: known.into_iter(), current: None, unknown })
@@ -261,14 +262,14 @@ impl<'de> SeqAccess<'de> for Items {
 
 /// Entries as (name to match, name as written, value).
 struct Entries {
-    entries: std::vec::IntoIter<(String, String, Value)>,
+    entries: std::vec::IntoIter<(Cow<'static, str>, String, Value)>,
     current: Option<(String, Value)>,
     unknown: Unknown,
 }
 
 impl Entries {
     fn new(map: Map<String, Value>, unknown: Unknown) -> Entries {
-        let entries: Vec<_> = map.into_iter().map(|(name, value)| (name.clone(), name, value)).collect();
+        let entries: Vec<_> = map.into_iter().map(|(name, value)| (name.clone().into(), name, value)).collect();
         Entries { entries: entries.into_iter(), current: None, unknown }
     }
 }
