@@ -30,7 +30,8 @@ pub(crate) async fn measure(table: &mut Table, effort: Effort) -> Result<()> {
                 theirs.push(round(Node::start_program(program).await?, query).await?);
             }
         }
-        let rows = [("registration", [Aim::AtLeast(6400.0), Aim::AtMost(200.0)]), ("heartbeat", [Aim::None; 2])];
+        let rate = if released.is_some() { Aim::Times(2.0) } else { Aim::None };
+        let rows = [("registration", [rate, Aim::AtMost(200.0)]), ("heartbeat", [Aim::None; 2])];
         for (place, (what, aims)) in rows.into_iter().enumerate() {
             let [(rates, times), (their_rates, their_times)] =
                 [&ours, &theirs].map(|rounds| rounds.iter().map(|round| round[place]).unzip());
@@ -43,14 +44,16 @@ pub(crate) async fn measure(table: &mut Table, effort: Effort) -> Result<()> {
 
 /// Registers all instances, and then sends a heartbeat for each.
 async fn round(node: Node, query: &'static str) -> Result<[Cost; 2]> {
-    let register = move |id: usize| {
-        let (service, check) = (id % SERVICES, r#"{"TTL": "1h", "Status": "passing"}"#);
+    // Named after their services, so that consecutive ones are far apart in the tables.
+    let name = |number: usize| format!("s{}-{}", number % SERVICES, number / SERVICES);
+    let register = move |number: usize| {
+        let (id, service, check) = (name(number), number % SERVICES, r#"{"TTL": "1h", "Status": "passing"}"#);
         let body = format!(
-            r#"{{"ID": "i{id}", "Name": "s{service}", "Address": "127.0.0.1", "Port": {id}, "Check": {check}}}"#
+            r#"{{"ID": "{id}", "Name": "s{service}", "Address": "127.0.0.1", "Port": {number}, "Check": {check}}}"#
         );
         (format!("/v1/agent/service/register{query}"), body)
     };
-    let beat = move |id| (format!("/v1/agent/check/pass/service:i{id}{query}"), String::new());
+    let beat = move |number| (format!("/v1/agent/check/pass/service:{}{query}", name(number)), String::new());
     Ok([send(&node, register).await?, send(&node, beat).await?])
 }
 
