@@ -356,7 +356,7 @@ impl Registry {
             .filter_map(|((node, id), instance)| self.checks.get(&(node.clone(), instance.clone(), id.clone())))
     }
 
-    /// The same by instance and id, which needs no search for each.
+    /// All checks on a node, by instance and id. Faster than [`Self::checks_on`], which searches for each.
     pub fn checks_by_instance<'a>(&'a self, node: &NodeName) -> impl Iterator<Item = &'a Arc<Check>> + use<'a> {
         let key = node.folded();
         self.checks
