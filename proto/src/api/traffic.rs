@@ -47,8 +47,10 @@ pub struct ServiceCalls {
     pub service: String,
     /// Attempts at its endpoints, and calls that found no endpoint.
     pub calls: u64,
-    /// Those that failed.
+    /// Those that failed: any 5xx, a server-side gRPC status, a refused or broken connection, or no endpoint.
     pub errors: u64,
+    /// Those without a response: they timed out, or their caller cancelled them. Not part of `Errors`.
+    pub unanswered: u64,
     /// Timed calls by duration: up to 0.5, 1, 2.5, 5, 10, 25, 50, 100, 250, 500 ms, 1, 2.5, 5, 10, 30 s, and above.
     pub durations: Durations,
     /// The ejected and the most called endpoints; at most 256 in a summary.
@@ -70,6 +72,8 @@ pub struct EndpointCalls {
     pub calls: u64,
     /// Those that failed.
     pub errors: u64,
+    /// Those that timed out or were cancelled before the response.
+    pub unanswered: u64,
     /// Why the process has ejected it, if it has.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ejected: Option<EjectionCause>,

@@ -316,7 +316,7 @@ impl<B: RequestBody> AttemptSettings<'_, B> {
             Some(outcome) => picked.record(outcome),
             None => picked.answered(),
         }
-        let classifier = outcome.is_none().then_some(self.classifier);
+        let classifier = outcome.is_none().then_some(ResponseClassifier::Grpc);
         sent.copy.take_if(|_| !self.repeatable);
         AttemptResponse { sent, picked, refused: false, classifier, begun }
     }

@@ -3,9 +3,11 @@
 //! HTTP responses are classified by their headers. gRPC responses have their status in the trailers, or in the headers
 //! when there is no body. Pure.
 
-use http::{HeaderMap, Response, StatusCode};
+use http::header::CONTENT_TYPE;
+use http::{HeaderMap, Response};
 
 use crate::endpoint::Outcome;
+use crate::net::find_header;
 
 /// The header or trailer with the status of a gRPC call.
 const GRPC_STATUS: &str = "grpc-status";
@@ -13,7 +15,7 @@ const GRPC_STATUS: &str = "grpc-status";
 /// The rules that tell a success from a failure.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub enum ResponseClassifier {
-    /// 502, 503 and 504 are failures of the endpoint. A 500 may be caused by a single request.
+    /// Any 5xx status is a failure. A response with gRPC's content type is classified as by [`Self::Grpc`].
     #[default]
     Http,
     /// As HTTP. In addition these gRPC statuses are failures: unknown (2), deadline exceeded (4), resource exhausted
@@ -25,25 +27,32 @@ impl ResponseClassifier {
     /// Classifies a response by its headers; none when only its end is conclusive.
     #[must_use]
     pub fn head<B>(self, response: &Response<B>) -> Option<Outcome> {
-        let refused = matches!(
-            response.status(),
-            StatusCode::BAD_GATEWAY | StatusCode::SERVICE_UNAVAILABLE | StatusCode::GATEWAY_TIMEOUT
-        );
-        match self {
-            _ if refused => Some(Outcome::Failed),
-            ResponseClassifier::Http => Some(Outcome::Success),
-            ResponseClassifier::Grpc => grpc(response.headers()),
+        if response.status().is_server_error() {
+            Some(Outcome::Failed)
+        } else if self == ResponseClassifier::Grpc || is_grpc(response.headers()) {
+            grpc(response.headers())
+        } else {
+            Some(Outcome::Success)
         }
     }
 
-    /// Classifies a response at its end by its trailers, if it has any; none when the headers were conclusive.
+    /// Classifies a response at its end by its trailers, if it has any. For a response of which [`Self::head`] returned
+    /// none.
     #[must_use]
     pub fn end(self, trailers: Option<&HeaderMap>) -> Option<Outcome> {
-        match self {
-            ResponseClassifier::Http => None,
-            ResponseClassifier::Grpc => trailers.and_then(grpc).or(Some(Outcome::Failed)),
+        match trailers.and_then(grpc) {
+            None if self == ResponseClassifier::Grpc => Some(Outcome::Failed),
+            outcome => outcome,
         }
     }
+}
+
+/// Reports whether a message has gRPC's content type. gRPC-Web does not count: its status is inside the body.
+#[doc(hidden)]
+#[must_use]
+pub fn is_grpc(headers: &HeaderMap) -> bool {
+    let kind = find_header(headers, &CONTENT_TYPE).and_then(|kind| kind.as_bytes().strip_prefix(b"application/grpc"));
+    kind.is_some_and(|rest| matches!(rest.first(), None | Some(b'+' | b';' | b' ')))
 }
 
 fn grpc(headers: &HeaderMap) -> Option<Outcome> {
@@ -57,6 +66,8 @@ fn grpc(headers: &HeaderMap) -> Option<Outcome> {
 
 #[cfg(test)]
 mod tests {
+    use http::StatusCode;
+
     use super::*;
 
     fn response(status: u16, grpc: Option<&'static str>) -> Response<()> {
@@ -70,7 +81,9 @@ mod tests {
 
     #[test]
     fn http_is_classified_by_the_headers() {
-        for (status, outcome) in [(200, Outcome::Success), (500, Outcome::Success), (503, Outcome::Failed)] {
+        for (status, outcome) in
+            [(200, Outcome::Success), (404, Outcome::Success), (500, Outcome::Failed), (503, Outcome::Failed)]
+        {
             assert_eq!(ResponseClassifier::Http.head(&response(status, None)), Some(outcome), "{status}");
         }
         assert_eq!(ResponseClassifier::Http.end(None), None);

@@ -36,7 +36,7 @@ mod upstream;
 
 #[cfg(any(feature = "reqwest", feature = "tower"))]
 pub(crate) use attempt_log::AttemptLog;
-pub use classify::ResponseClassifier;
+pub use classify::{ResponseClassifier, is_grpc};
 pub use deadline::{Deadline, PropagatedContext, TIMEOUT};
 pub use hedge::HedgeSettings;
 pub use histogram::Histogram;
@@ -61,4 +61,4 @@ pub use crate::deprecated::call::*;
 #[doc(hidden)]
 pub use self::resolved_rules::{ResolvedRules, WatchService};
 pub use crate::error::{Attempt, CallError, Reason};
-pub use crate::retry::{ATTEMPT, ATTEMPTS_MAX, Advice, RetryBudget, RetryPolicy};
+pub use crate::retry::{ATTEMPT, ATTEMPTS_MAX, Advice, RetryBudget, RetryPolicy, UNDELIVERED};

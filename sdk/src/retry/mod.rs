@@ -9,5 +9,5 @@ mod policy;
 
 pub use backoff::Backoff;
 pub use budget::RetryBudget;
-pub use policy::{ATTEMPT, ATTEMPTS_MAX, Advice, RetryPolicy};
+pub use policy::{ATTEMPT, ATTEMPTS_MAX, Advice, RetryPolicy, UNDELIVERED};
 pub(crate) use policy::{is_retry, may_try_another};

@@ -16,6 +16,10 @@ use crate::error::Reason;
 /// number above 1 repeats its own calls only if they were not sent, so that retries do not multiply from hop to hop.
 /// First attempts have no such header.
 pub const ATTEMPT: &str = "callboard-attempt";
+/// The response header by which a server says that it refused the request before its application saw any of it. The
+/// caller then sends the request to another endpoint, whatever its method. It concerns one hop: the SDK removes it from
+/// the responses that it returns.
+pub const UNDELIVERED: &str = "callboard-undelivered";
 /// How a gRPC server says when to retry. Negative or malformed means never (gRPC proposal A6).
 const PUSHBACK: &str = "grpc-retry-pushback-ms";
 /// Maximum number of attempts of one call, regardless of the settings.
