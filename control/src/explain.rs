@@ -8,7 +8,7 @@ use std::sync::Arc;
 use callboard::balance::{Balancer, BalancerSettings, PickRequest, Policy, hash};
 use callboard::call::ResolvedRules;
 use callboard::catalog::Catalog;
-use callboard::endpoint::{Endpoint, Health};
+use callboard::endpoint::Endpoint;
 use callboard::route::{Algorithm, CallView, Chosen, Rules, Target};
 use callboard::watch::endpoint;
 use callboard_proto::CheckStatus;
@@ -77,7 +77,7 @@ pub struct Instance {
     pub weight: u32,
     /// Its share of the calls, in 0..=1.
     pub share: f64,
-    /// Why it is not called; or why it is, although it is critical.
+    /// Why it is not called.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub reason: String,
 }
@@ -159,20 +159,14 @@ pub fn explain(facts: Facts, service: &str, caller: &Caller<'_>) -> Result<Expla
         let is_reached = reached.iter().any(|(reached, _)| reached == name);
         let targets: Vec<&Target> =
             reached.iter().filter(|(reached, _)| reached == name).filter_map(|(_, target)| *target).collect();
-        let is_panic = entries
-            .iter()
-            .any(|entry| endpoint(entry).health() == Health::Critical && share(&shares, name, &endpoint(entry)) > 0.0);
         for entry in entries {
             let found = endpoint(entry);
             let share = share(&shares, name, &found);
             let reason = match is_reached {
-                _ if share > 0.0 && found.health() == Health::Critical => {
-                    "critical, but called: fewer than half are healthy".to_owned()
-                }
                 _ if share > 0.0 => String::new(),
                 false if standby.contains(name) => format!("{name} is a failover, which is not needed"),
                 false => format!("the rules do not lead this call to {name}"),
-                true => why_not(entry, &found, &targets, &settings, is_panic),
+                true => why_not(entry, &found, &targets, &settings),
             };
             rows.push(Instance {
                 service: name.clone(),
@@ -181,11 +175,7 @@ pub fn explain(facts: Facts, service: &str, caller: &Caller<'_>) -> Result<Expla
                 address: found.authority().to_owned(),
                 zone: found.zone().unwrap_or_default().to_owned(),
                 status: entry.status().as_str(),
-                // In panic mode, the weight of a healthy instance counts.
-                weight: match found.weight_effective() {
-                    0 if share > 0.0 => found.weight(),
-                    weight => weight,
-                },
+                weight: found.weight_effective(),
                 share,
                 reason,
             });
@@ -275,20 +265,14 @@ pub fn percent(share: f64) -> String {
 }
 
 /// Why an instance of a service that is called gets no calls.
-fn why_not(
-    entry: &ServiceEntry,
-    endpoint: &Endpoint,
-    targets: &[&Target],
-    settings: &BalancerSettings,
-    is_panic: bool,
-) -> String {
+fn why_not(entry: &ServiceEntry, endpoint: &Endpoint, targets: &[&Target], settings: &BalancerSettings) -> String {
     if entry.status() == AggregatedStatus::Maintenance {
         let is_maintenance = |id: &str| id == NODE_MAINTENANCE || id.starts_with(SERVICE_MAINTENANCE);
         let notes = entry.checks.iter().find(|check| is_maintenance(check.id.as_str())).map(|check| &*check.notes);
         return format!("in maintenance: {}", first_line(notes.unwrap_or("no reason")));
     }
     let critical = entry.checks.iter().find(|check| check.status == CheckStatus::Critical);
-    if let Some(check) = critical.filter(|_| !is_panic) {
+    if let Some(check) = critical {
         return format!("critical: {}: {}", check.name, first_line(&check.output));
     }
     let subsets: Vec<_> = targets.iter().map(|target| target.subset.as_ref()).collect();

@@ -13,6 +13,8 @@ mod outlier;
 mod probe_demand;
 mod probe_pool;
 mod probe_result;
+mod recent_calls;
+mod response_times;
 mod stats;
 mod tally;
 
@@ -26,6 +28,7 @@ pub use load::{EndpointLoad, Load, Report};
 pub(crate) use load_table::{LoadTable, NO_CELL};
 pub use outlier::Outliers;
 pub(crate) use outlier::find_outliers;
+pub(crate) use probe_pool::Offer;
 pub use probe_pool::ProbePool;
 pub use stats::{EndpointKey, EndpointStats, Outcome};
 pub use tally::Tally;
@@ -42,7 +45,7 @@ pub enum Health {
     Passing,
     /// At least one check warns; the instance is called by its warning weight.
     Warning,
-    /// At least one check is critical; the instance is not called, except in panic mode
+    /// At least one check is critical; the instance is not called, unless a panic threshold is set
     /// ([`crate::balance::BalancerSettings::panic_threshold`]).
     Critical,
 }

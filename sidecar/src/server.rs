@@ -444,7 +444,11 @@ fn client_builder(config: &Config) -> ClientBuilder {
         pause_base: ejection.pause,
         pause_max: ejection.pause_max,
         share_max: ejection.share_max,
-        outliers: ejection.outliers.then(Outliers::default),
+        outliers: ejection.outliers.then(|| Outliers {
+            pause_base: ejection.pause.saturating_mul(5).min(ejection.pause_max),
+            pause_max: ejection.pause_max,
+            ..Outliers::default()
+        }),
     });
     if let Some(token) = &control.token {
         builder = builder.token(token);

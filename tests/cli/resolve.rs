@@ -129,12 +129,12 @@ fn the_own_zone_and_healthy_instances_come_first() {
     register(&node, "a", "web", zone("east"));
     register(&node, "b", "web", zone("west"));
     check(&node, "web -zone east", &[("a", 100, ""), ("b", 0, "in another zone")]);
-    for id in ["a", "b"] {
+    register(&node, "c", "web", json!({}));
+    for id in ["a", "c"] {
         let check = json!({"Check": {"CheckID": "up", "Name": "up", "Status": "critical", "ServiceID": id}});
         register(&node, id, "web", check);
     }
-    // Panic mode: checks that all fail at once are more often wrong than right.
-    check(&node, "web", &[("a", 50, "critical, but called"), ("b", 50, "critical, but called")]);
+    check(&node, "web", &[("b", 100, ""), ("a", 0, "critical: up"), ("c", 0, "critical: up")]);
     let _ = node.http.put_json("/v1/catalog/deregister", &json!({"Node": "host-a"})).ok();
     let maintenance = json!({"Check": {"CheckID": "_node_maintenance", "Name": "m", "Status": "critical"}});
     register(&node, "b", "web", maintenance);

@@ -37,6 +37,7 @@ fn choosers() -> Vec<(&'static str, Chooser)> {
         ("rr", Chooser::Sdk(Policy::RoundRobin)),
         ("p2c", Chooser::Sdk(Policy::LeastRequest { scan_max: 0 })),
         ("peak ewma", Chooser::Sdk(Policy::PeakEwma)),
+        ("no probes", Chooser::Unreported),
         ("prequal", Chooser::Sdk(Policy::PREQUAL)),
         ("oracle", Chooser::Oracle),
     ]

@@ -43,6 +43,8 @@ pub(crate) struct Scenario {
 pub(crate) enum Chooser {
     /// The SDK with a policy.
     Sdk(Policy),
+    /// The SDK's default policy, with servers that do not report their load.
+    Unreported,
     /// An ideal balancer that knows the queue and the speed of every server: fewest requests in flight, weighted by
     /// speed.
     Oracle,
@@ -106,11 +108,13 @@ impl World {
         let clock = Clock::manual();
         let policy = match chooser {
             Chooser::Sdk(policy) => policy.clone(),
+            Chooser::Unreported => Policy::default(),
             Chooser::Oracle => Policy::Random,
         };
         let probes = if let Policy::Prequal { probes } = policy { probes } else { 0 };
+        let probe_port = if matches!(chooser, Chooser::Unreported) { 0 } else { 4000 };
         let rows: Vec<Endpoint> = (0..scenario.servers)
-            .map(|n| Endpoint::new(&format!("web-{n:03}"), "10.0.0.1", 80).probed_on(4000))
+            .map(|n| Endpoint::new(&format!("web-{n:03}"), "10.0.0.1", 80).probed_on(probe_port))
             .collect();
         let clients = (0..scenario.clients)
             .map(|_| {

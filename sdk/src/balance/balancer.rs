@@ -43,7 +43,9 @@ pub(super) struct Shared {
     pub(super) newest: Mutex<Newest>,
     /// Held while a picker is built; one at a time. The subset moves on from picker to picker.
     pub(super) building: Mutex<Subset>,
+    /// 0 until their first use.
     counters: Box<[Counter]>,
+    counters_started: AtomicU64,
     /// Whether a policy may have a bound to report.
     has_bounds: bool,
     /// When the registry last confirmed the snapshot, in milliseconds of the process clock.
@@ -86,10 +88,7 @@ impl Balancer {
         let settings = settings.into();
         let processors = thread::available_parallelism().map_or(1, usize::from);
         let counters = (processors * 4).clamp(*COUNTERS.start(), *COUNTERS.end());
-        // Each counter starts at a random value, or every client would begin with the same endpoint.
-        let counters = (0..counters as u64)
-            .map(|counter| Counter(AtomicU64::new(hash::mix(seed.wrapping_add(counter)))))
-            .collect();
+        let counters = (0..counters).map(|_| Counter(AtomicU64::new(0))).collect();
         let mut zone_policies = settings.zone_policies.iter().map(|(_, policy)| policy);
         let has_bounds = settings.policy.may_bound() || zone_policies.any(Policy::may_bound);
         let balancer = Self {
@@ -100,6 +99,7 @@ impl Balancer {
                 newest: Mutex::new(Newest { snapshot, client: Ordinal::random(seed), is_built: false }),
                 building: Mutex::default(),
                 counters,
+                counters_started: AtomicU64::new(0),
                 has_bounds,
                 confirmed: AtomicU64::new(Clock::process().exact()),
                 source: OnceLock::new(),
@@ -209,7 +209,7 @@ impl Balancer {
     /// Counts a call in flight at an endpoint that was picked before.
     #[inline]
     pub(crate) fn hold(&self, member: Arc<Member>) -> PickGuard {
-        PickGuard::new(member, self.shared.settings.policy.is_timed())
+        PickGuard::new(member)
     }
 
     #[cold]
@@ -233,10 +233,14 @@ impl Shared {
     #[inline]
     fn counter(&self) -> PickCounter<'_> {
         let (own, others) = self.counters.split_at(self.counters.len() - 1);
-        match own.get(thread_index()) {
-            Some(Counter(counter)) => PickCounter::exclusive(counter),
-            None => PickCounter::shared(&others[0].0),
+        let own = own.get(thread_index());
+        let Counter(counter) = own.unwrap_or(&others[0]);
+        if counter.load(Relaxed) == 0 {
+            // A random start, or every client would begin with the same endpoint. By the order of first use, so that the
+            // picks of a single thread follow from the seed alone.
+            counter.store(hash::mix(self.seed.wrapping_add(self.counters_started.fetch_add(1, Relaxed))), Relaxed);
         }
+        if own.is_some() { PickCounter::exclusive(counter) } else { PickCounter::shared(counter) }
     }
 }
 

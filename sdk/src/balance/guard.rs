@@ -1,7 +1,8 @@
 //! The two results of a pick: a guard on the endpoint to call, or the reason why there is none.
 //!
-//! The guard counts its call as in flight from the pick until it is dropped. An outcome takes effect when it is recorded; a
-//! guard dropped without one (the call was cancelled or panicked) says nothing about the endpoint.
+//! The guard counts its call as in flight from the pick until it is dropped, and gives the call's outcome its one meaning.
+//! A call is a success, a failure, or unanswered: it timed out, or its guard was dropped before the response. Only a
+//! success measures the endpoint's latency; the time of any other call is a lower bound.
 
 use std::fmt;
 use std::sync::Arc;
@@ -9,9 +10,6 @@ use std::time::Duration;
 
 use crate::catalog::Member;
 use crate::endpoint::{Endpoint, EndpointKey, EndpointStats, Outcome};
-
-/// The least duration of a failed call for the latency average, in microseconds: 5 s, as in linkerd's load biaser.
-const FAILED_MICROS: f32 = 5_000_000.0;
 
 /// Counts one call at an endpoint. Keep it until the call is over, its body included.
 #[derive(Debug)]
@@ -21,46 +19,26 @@ pub struct PickGuard {
     progress: Progress,
 }
 
-/// When the call began, and what is recorded of it. One word, because a guard is moved several times on its way to the
-/// caller, and a processor stalls when it loads a word that was stored in parts.
+/// How far a call has come. Times are in microseconds.
 #[derive(Clone, Copy, Debug)]
-struct Progress(u64);
-
-impl Progress {
-    /// The duration is recorded.
-    const ANSWERED: u64 = 1;
+enum Progress {
+    /// It began at this time of the service's clock.
+    Waiting(u64),
+    /// Its response began after this time, which is the endpoint's latency unless the call fails.
+    Answered(u32),
+    /// Its caller does not need the response.
+    NotWaiting,
     /// An outcome is recorded.
-    const RECORDED: u64 = 2;
-    const TIME_BIT: u32 = 2;
-
-    /// Builds the state of a call that began at `micros` of the service's clock; 0 when the policy does not time calls.
-    #[inline]
-    fn new(micros: u64) -> Self {
-        Self(micros << Self::TIME_BIT)
-    }
-
-    #[inline]
-    fn begun(self) -> u64 {
-        self.0 >> Self::TIME_BIT
-    }
-
-    #[inline]
-    fn has(self, flags: u64) -> bool {
-        self.0 & flags != 0
-    }
-
-    #[inline]
-    fn set(&mut self, flag: u64) {
-        self.0 |= flag;
-    }
+    Recorded,
 }
 
 impl PickGuard {
     #[inline]
-    pub(super) fn new(member: Arc<Member>, timed: bool) -> Self {
-        let begun = if timed { member.stats().clock().micros() } else { 0 };
+    pub(super) fn new(member: Arc<Member>) -> Self {
+        let begun = member.stats().clock().micros();
         member.stats().load().begin();
-        Self { member, progress: Progress::new(begun) }
+        member.stats().response_times().begin(begun);
+        Self { member, progress: Progress::Waiting(begun) }
     }
 
     /// Returns the endpoint to call.
@@ -90,39 +68,77 @@ impl PickGuard {
     /// Notes that the response begins: this is the duration of the call, however long its body lasts. For calls whose outcome
     /// is known only at their end, as with gRPC; not needed where [`Self::record`] is called with the response.
     pub fn answered(&mut self) {
-        if !self.progress.has(Progress::ANSWERED | Progress::RECORDED) {
-            self.observe(0.0);
+        if let Progress::Waiting(begun) = self.progress {
+            let (took, now) = self.since(begun);
+            self.stats().time_head(took, now);
+            self.progress = Progress::Answered(took);
         }
-        self.progress.set(Progress::ANSWERED);
     }
 
-    /// Records the outcome of the call at once, and its duration unless [`Self::answered`] did. A streaming call may record
-    /// its response head, and later a failure of its body. A first outcome that is a failure counts as a slow call: an
-    /// endpoint that fails fast must not look good.
+    /// Records the outcome of the call at once, and its duration. A streaming call may record its response head, and later
+    /// a failure of its body. A failure never makes the endpoint look faster.
     pub fn record(&mut self, outcome: Outcome) {
-        match outcome {
-            Outcome::Success if self.progress.has(Progress::ANSWERED | Progress::RECORDED) => {}
-            Outcome::Success => self.observe(0.0),
-            Outcome::Failed | Outcome::ConnectFailed if self.progress.has(Progress::RECORDED) => {}
-            Outcome::Failed | Outcome::ConnectFailed => self.observe(FAILED_MICROS),
-        }
-        self.progress.set(Progress::RECORDED);
-        self.member.stats().record(outcome);
+        self.time(outcome == Outcome::Success);
+        self.stats().record(outcome);
     }
 
-    /// Adds the duration so far to the latency average, at least so many microseconds.
-    fn observe(&self, least: f32) {
-        let begun = self.progress.begun();
-        if begun != 0 {
-            let stats = self.member.stats();
-            let now = stats.clock().micros();
-            stats.latency().observe((now.saturating_sub(begun) as f32).max(least), now / 1000);
+    /// Records that the call got no response in the time allowed. It counts as unanswered, and towards an ejection as a
+    /// failure does. A guard that is dropped before the response counts as unanswered too, but speaks against the endpoint
+    /// only if calls to the service usually have their response by then.
+    pub fn timed_out(&mut self) {
+        self.time(false);
+        self.stats().record_timeout();
+    }
+
+    /// Notes that the caller does not need the response, so that the call will not count as unanswered.
+    pub(crate) fn expect_no_response(&mut self) {
+        if let Progress::Waiting(begun) = self.progress {
+            self.stats().response_times().stop_waiting(begun);
+            self.progress = Progress::NotWaiting;
         }
+    }
+
+    /// Records the duration of the call, once.
+    #[inline]
+    fn time(&mut self, is_success: bool) {
+        let (took, now) = match std::mem::replace(&mut self.progress, Progress::Recorded) {
+            Progress::Waiting(begun) => {
+                self.stats().response_times().stop_waiting(begun);
+                self.since(begun)
+            }
+            Progress::Answered(took) => (took, self.stats().clock().micros()),
+            Progress::NotWaiting | Progress::Recorded => return,
+        };
+        match is_success {
+            true => self.stats().time_success(took, now),
+            false => self.stats().time_failure(took, now),
+        }
+    }
+
+    /// Returns the time since `begun`, and the present time.
+    #[inline]
+    fn since(&self, begun: u64) -> (u32, u64) {
+        let now = self.stats().clock().micros();
+        (u32::try_from(now.saturating_sub(begun)).unwrap_or(u32::MAX), now)
+    }
+
+    #[cold]
+    fn abandon(&mut self) {
+        self.stats().abandon();
+        let Progress::Waiting(begun) = self.progress else { return self.time(true) };
+        // A caller that gives up early, or panics, says nothing about the endpoint.
+        let is_overdue = self.stats().is_overdue(self.since(begun).0) && !std::thread::panicking();
+        match is_overdue {
+            true => self.time(false),
+            false => self.expect_no_response(),
+        }
+        self.stats().record_cancelled(is_overdue);
     }
 
     /// Ends the guard of a call that was not made.
     pub fn release(mut self) {
-        self.progress.set(Progress::RECORDED);
+        self.expect_no_response();
+        self.progress = Progress::Recorded;
     }
 
     /// Records the outcome and ends the guard.
@@ -134,10 +150,9 @@ impl PickGuard {
 impl Drop for PickGuard {
     #[inline]
     fn drop(&mut self) {
-        let stats = self.member.stats();
-        stats.load().end();
-        if !self.progress.has(Progress::RECORDED) {
-            stats.abandon();
+        self.member.stats().load().end();
+        if !matches!(self.progress, Progress::Recorded) {
+            self.abandon();
         }
     }
 }
@@ -196,7 +211,7 @@ mod tests {
         let before = Snapshot::empty_with("web", Ejection::default(), clock.clone());
         let snapshot = before.next([Endpoint::new("web-1", "127.0.0.1", 1)], 1);
         let member = Arc::clone(snapshot.members().first().unwrap());
-        (clock, Arc::clone(&member), PickGuard::new(member, true))
+        (clock, Arc::clone(&member), PickGuard::new(member))
     }
 
     #[test]
@@ -218,12 +233,40 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_recorded_at_the_end_counts_as_slow() {
-        let (clock, member, mut picked) = timed();
-        clock.advance(Duration::from_millis(1));
-        picked.answered();
-        picked.finish(Outcome::Failed);
-        assert_eq!(member.stats().latency().average(), FAILED_MICROS);
+    fn a_fast_failure_does_not_lower_the_latency() {
+        let (clock, member, picked) = timed();
+        clock.advance(Duration::from_millis(30));
+        picked.finish(Outcome::Success);
+        clock.advance(Duration::from_secs(20));
+        PickGuard::new(Arc::clone(&member)).finish(Outcome::Failed);
+        assert_eq!(member.stats().latency().faded(clock.coarse()), 30_000.0);
+        clock.advance(Duration::from_secs(20));
+        let mut in_trailers = PickGuard::new(Arc::clone(&member));
+        in_trailers.answered();
+        in_trailers.finish(Outcome::Failed);
+        assert_eq!(member.stats().latency().faded(clock.coarse()), 30_000.0);
+    }
+
+    #[test]
+    fn timed_out_and_cancelled_calls_are_unanswered_and_bound_the_latency_from_below() {
+        let (clock, member, picked) = timed();
+        let stats = member.stats();
+        clock.advance(Duration::from_millis(10));
+        picked.finish(Outcome::Success);
+        let after = |millis| {
+            let picked = PickGuard::new(Arc::clone(&member));
+            clock.advance(Duration::from_millis(millis));
+            picked
+        };
+        drop(after(2));
+        assert_eq!((stats.unanswered(), stats.latency().average()), (1, 10_000.0));
+        drop(after(500));
+        assert_eq!((stats.unanswered(), stats.latency().average()), (2, 500_000.0));
+        after(900).timed_out();
+        assert_eq!((stats.unanswered(), stats.latency().average()), (3, 900_000.0));
+        after(5).answered();
+        after(5).release();
+        assert_eq!((stats.unanswered(), stats.failures(), stats.in_flight()), (3, 0, 0));
     }
 
     #[test]

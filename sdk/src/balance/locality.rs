@@ -34,7 +34,7 @@ impl LocalityPicker {
         before: &[&SlowStartState],
     ) -> Option<Self> {
         let picker = policy.build(&set, seed)?;
-        let offers = policy.offers_per_pick(set.len());
+        let offers = policy.offers_per_pick(&set);
         let slow_start = slow_start.and_then(|rule| SlowStartState::build(rule, offers, &set, before));
         Some(Self { set, picker, slow_start })
     }

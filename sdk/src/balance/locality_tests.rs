@@ -18,6 +18,10 @@ fn share(counts: &BTreeMap<String, usize>, numbers: impl IntoIterator<Item = usi
     own as f64 / total as f64
 }
 
+fn panicking(policy: Policy) -> BalancerSettings {
+    BalancerSettings::new(policy).panic_threshold(50)
+}
+
 #[test]
 fn in_panic_mode_critical_endpoints_are_called_but_drained_ones_never() {
     for policy in policies() {
@@ -25,10 +29,10 @@ fn in_panic_mode_critical_endpoints_are_called_but_drained_ones_never() {
         let mut known: Vec<Endpoint> = (0..5).map(|n| row(n).with_health(health(n))).collect();
         known.push(row(5).weighted(0, 0));
         let (_clock, snapshot) = snapshot(known);
-        let balancer = Balancer::new(policy.clone(), Arc::clone(&snapshot));
+        let balancer = Balancer::new(panicking(policy.clone()), Arc::clone(&snapshot));
         assert_eq!(counts(&balancer, 500).len(), 5, "{policy:?}");
-        let strict = Balancer::new(BalancerSettings::new(policy.clone()).panic_threshold(0), Arc::clone(&snapshot));
-        assert_eq!(counts(&strict, 500).len(), 2, "{policy:?}");
+        let by_default = Balancer::new(policy.clone(), Arc::clone(&snapshot));
+        assert_eq!(counts(&by_default, 500).len(), 2, "{policy:?}");
         let half = Balancer::new(BalancerSettings::new(policy).panic_threshold(40), snapshot);
         assert_eq!(counts(&half, 500).len(), 2, "two of five are not below 40 %");
     }
@@ -38,7 +42,7 @@ fn in_panic_mode_critical_endpoints_are_called_but_drained_ones_never() {
 fn a_critical_endpoint_whose_calls_fail_stays_out_in_panic_mode() {
     let known = (0..4).map(|n| row(n).with_health(if n < 3 { Health::Critical } else { Health::Passing }));
     let (_clock, snapshot) = snapshot(known);
-    let balancer = Balancer::new(Policy::RoundRobin, Arc::clone(&snapshot));
+    let balancer = Balancer::new(panicking(Policy::RoundRobin), Arc::clone(&snapshot));
     let stats = |n: usize| snapshot.find(row(n).id(), "").unwrap().stats();
     (0..5).for_each(|_| stats(0).record(Outcome::Failed));
     stats(1).record(Outcome::ConnectFailed);
@@ -50,7 +54,7 @@ fn a_critical_endpoint_whose_calls_fail_stays_out_in_panic_mode() {
 fn panic_mode_ignores_soft_ejections_but_not_refused_connections() {
     for policy in policies() {
         let (_clock, snapshot) = snapshot(rows(10));
-        let balancer = Balancer::new(policy.clone(), Arc::clone(&snapshot));
+        let balancer = Balancer::new(panicking(policy.clone()), Arc::clone(&snapshot));
         let stats = |n: usize| snapshot.find(row(n).id(), "").unwrap().stats();
         (0..3).for_each(|n| (0..5).for_each(|_| stats(n).record(Outcome::Failed)));
         (3..5).for_each(|n| stats(n).record(Outcome::ConnectFailed));
@@ -65,7 +69,7 @@ fn panic_mode_ignores_soft_ejections_but_not_refused_connections() {
 #[test]
 fn the_error_counts_endpoints_in_panic_mode_correctly() {
     let (_clock, snapshot) = snapshot((0..2).map(|n| row(n).with_health(Health::Critical)));
-    let balancer = Balancer::new(Policy::RoundRobin, Arc::clone(&snapshot));
+    let balancer = Balancer::new(panicking(Policy::RoundRobin), Arc::clone(&snapshot));
     let tried: Vec<_> = snapshot.members().iter().map(|member| member.stats().key()).collect();
     assert!(balancer.pick(&PickRequest::any().without(&tried[..1])).is_ok());
     let error = balancer.pick(&PickRequest::any().without(&tried)).unwrap_err();

@@ -113,6 +113,12 @@ impl<'a> PickContext<'a> {
         self.counter.random()
     }
 
+    /// Returns random bits that change with each turn, without taking one.
+    #[inline]
+    pub(super) fn peek_random(&self) -> u64 {
+        super::hash::mix(!self.counter.peek())
+    }
+
     /// Reports whether the endpoint at `position` may be answered: the registry still lists it, the call has not tried it,
     /// and it is not ejected.
     #[inline]

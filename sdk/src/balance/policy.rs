@@ -2,6 +2,7 @@
 //!
 //! Nothing here runs when an endpoint is picked. A new policy is a file in `policy/`, a variant and an arm here.
 
+mod adaptive_rotation;
 mod alias_table;
 mod bounded;
 mod dx_hash;
@@ -28,6 +29,7 @@ mod weighted_round_robin;
 use std::fmt;
 use std::sync::Arc;
 
+pub(super) use prequal::is_probed;
 pub(super) use random::Draw;
 
 use super::endpoint_set::EndpointSet;
@@ -63,14 +65,15 @@ pub enum Policy {
         /// Up to so many endpoints all are compared; of more, two random ones.
         scan_max: u32,
     },
-    /// The endpoint that reported lately to be fast and not busy, by answers to probes (Prequal). Endpoints that answer no
-    /// probes get their share by peak EWMA; so do all endpoints while there are too few answers.
+    /// Each endpoint in turn by weight, unless it is clearly slower or busier than its peers or has overdue calls. Where
+    /// endpoints answer probes, the load of all their callers counts, and under load the least busy one is picked
+    /// (Prequal).
     Prequal {
         /// Probes per pick; load reports that come with responses count as probes.
         probes: u32,
     },
     /// Of two random endpoints, by weight, the one that is expected to answer first: latency (peaks count at once, and fade)
-    /// times calls of this process in flight. Calls are timed.
+    /// times calls of this process in flight. Of two that are about equal, the first.
     PeakEwma,
     /// The same endpoint for the same key, over the slots that the registry assigns: shares are even, and an endpoint that
     /// joins or leaves moves no keys but its own. Without slots (Consul, or rows written by hand), or where two endpoints
@@ -163,11 +166,10 @@ impl Policy {
         }
     }
 
-    /// Reports whether it needs the duration of calls, so that guards read the clock.
+    /// Reports whether it may choose by the duration of calls.
     #[inline]
     #[must_use]
     pub fn is_timed(&self) -> bool {
-        // Bounded: reports age by the clock that timed calls advance.
         matches!(self, Self::PeakEwma | Self::Prequal { .. } | Self::Bounded { .. } | Self::Custom { .. })
     }
 
@@ -178,11 +180,12 @@ impl Policy {
 
     /// Returns how many times its share an endpoint without load is considered: comparing all considers it at each call, the
     /// better of two twice as often as one draw, the best of a pool as often as the pool has results.
-    pub(super) fn offers_per_pick(&self, len: u32) -> f64 {
+    pub(super) fn offers_per_pick(&self, set: &EndpointSet) -> f64 {
+        let len = set.len();
         match self {
             Self::LeastRequest { scan_max } if len <= *scan_max => f64::from(len.max(1)),
-            Self::LeastRequest { .. } | Self::PeakEwma => 2.0,
-            Self::Prequal { .. } => f64::from(len.clamp(1, PROBE_RESULTS)),
+            Self::Prequal { .. } if prequal::is_probed(set) => f64::from(len.clamp(1, PROBE_RESULTS)),
+            Self::LeastRequest { .. } | Self::PeakEwma | Self::Prequal { .. } => 2.0,
             _ => 1.0,
         }
     }
@@ -218,14 +221,14 @@ impl Policy {
                 hash.build(set, seed).map(|picker| boxed(bounded::Bounded::new(set, picker, *factor)))
             }
             Self::RingHash { points } => ketama::ketama(set, *points).map(boxed),
-            Self::Prequal { .. } => Some(prequal::prequal(set)),
+            Self::Prequal { .. } => prequal::Prequal::new(set, seed).map(boxed),
             Self::Custom { build, .. } => Some(build(set)),
         }
     }
 }
 
 impl Default for Policy {
-    /// Prequal: where no endpoint answers probes, it picks as peak EWMA and costs no more.
+    /// Prequal, which keeps to the weights while endpoints are about equally well.
     fn default() -> Self {
         Self::PREQUAL
     }

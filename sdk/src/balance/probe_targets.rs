@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::balancer::Balancer;
 use super::endpoint_set::EndpointSet;
 use super::guard::PickGuard;
-use super::policy::{Draw, Policy};
+use super::policy::{Draw, Policy, is_probed};
 use crate::catalog::Snapshot;
 use crate::endpoint::Load;
 
@@ -39,9 +39,7 @@ impl Balancer {
     pub fn targets(&self) -> Option<ProbeTargets> {
         let Policy::Prequal { .. } = self.policy() else { return None };
         let set = self.shared.current.load().localities.as_ref()?.set();
-        let ports = set.snapshot().probe_ports();
-        let any_probed = (0..set.len()).any(|nth| ports.get(set.at(nth)).is_some_and(|port| *port != 0));
-        any_probed.then(|| ProbeTargets { draw: Draw::weighted(&set), set })
+        is_probed(&set).then(|| ProbeTargets { draw: Draw::weighted(&set), set })
     }
 
     /// Records the load that a server reported with its response.

@@ -1,6 +1,6 @@
 //! The settings of a balancer.
 //!
-//! All but the policy and the panic threshold are off by default, and cost a pick nothing while they are off.
+//! All but the policy are off by default, and cost a pick nothing while they are off.
 //! [`BalancerSettings::check`] names settings that cannot be used; a balancer built without the check clamps them.
 
 use std::fmt;
@@ -38,7 +38,8 @@ pub struct BalancerSettings {
     pub spill: ZoneSpillover,
     /// How new endpoints get their share; `None`: at once.
     pub slow_start: Option<SlowStart>,
-    /// If fewer than this percentage of the endpoints are healthy, ignore health status (panic mode). 0 disables it.
+    /// If fewer than this percentage of the endpoints are healthy, ignore health status (panic mode). 0, the
+    /// default, disables it.
     pub panic_threshold: u32,
     /// How many endpoints this client calls; `None`: all.
     pub subset: Option<u32>,
@@ -88,7 +89,7 @@ impl BalancerSettings {
             zone_policies: Vec::new(),
             spill: ZoneSpillover::default(),
             slow_start: None,
-            panic_threshold: 50,
+            panic_threshold: 0,
             subset: None,
             only: None,
         }
@@ -125,11 +126,11 @@ impl BalancerSettings {
         self
     }
 
-    /// Sets the panic threshold in percent: 50 by default, 0 disables panic mode. If fewer of the known endpoints are passing
-    /// or warning, critical ones are called as well: checks that all fail at once are more often wrong than right, and the few
-    /// endpoints left would be overloaded. If fewer of these are not ejected, endpoints that were ejected for failed calls are
+    /// Sets the panic threshold in percent: 0, the default, disables panic mode. If fewer of the known endpoints are passing
+    /// or warning, critical ones are called as well: for services whose checks may all fail at once without cause, and whose
+    /// critical instances do no harm. If fewer of these are not ejected, endpoints that were ejected for failed calls are
     /// called again. Endpoints that refuse connections stay out, and so does a critical one whose calls fail. Drained endpoints
-    /// (weight 0) are never called.
+    /// (weight 0) and those in maintenance are never called.
     #[must_use]
     pub fn panic_threshold(mut self, percent: u32) -> Self {
         self.panic_threshold = percent;

@@ -21,6 +21,7 @@ pub(super) fn policies() -> Vec<Policy> {
         Policy::LEAST_REQUEST,
         Policy::LeastRequest { scan_max: 0 },
         Policy::PeakEwma,
+        Policy::PREQUAL,
         Policy::DX_HASH,
         Policy::Rendezvous,
         Policy::Maglev,
@@ -233,6 +234,62 @@ fn least_request_counts_by_weight() {
         let _held: Vec<PickGuard> = (0..400).map(|_| balancer.pick(&PickRequest::any()).unwrap()).collect();
         let loads: Vec<u64> = snapshot.members().iter().map(|m| m.stats().in_flight()).collect();
         assert!(loads[0].abs_diff(100) <= 2 && loads[1].abs_diff(300) <= 2, "{loads:?}");
+    }
+}
+
+/// Makes calls one after the other, and returns the percentage of each endpoint.
+fn sequential_shares(policy: &Policy, weights: &[u32], calls: u32) -> Vec<f64> {
+    let (clock, snapshot) = snapshot(weights.iter().enumerate().map(|(n, weight)| row(n).weighted(*weight, 1)));
+    let (balancer, mut random) =
+        (Balancer::with_seed(policy.clone(), Arc::clone(&snapshot), 1), fastrand::Rng::with_seed(1));
+    for _ in 0..calls {
+        let picked = balancer.pick(&PickRequest::any()).unwrap();
+        clock.advance(Duration::from_micros(random.u64(1..200)));
+        picked.finish(Outcome::Success);
+    }
+    snapshot.members().iter().map(|member| 100.0 * member.stats().calls() as f64 / f64::from(calls)).collect()
+}
+
+#[test]
+fn one_sequential_caller_keeps_to_the_weights() {
+    let least_of_two = Policy::LeastRequest { scan_max: 0 };
+    for policy in [Policy::PREQUAL, Policy::PeakEwma, Policy::LEAST_REQUEST, least_of_two, Policy::WeightedRandom] {
+        let shares = sequential_shares(&policy, &[3, 1], 2_000);
+        assert!((shares[0] - 75.0).abs() < 3.0, "{policy:?}: {shares:?}");
+        let shares = sequential_shares(&policy, &[1; 5], 200);
+        assert!(shares.iter().all(|share| *share > 10.0), "{policy:?}: {shares:?}");
+    }
+}
+
+#[test]
+fn a_slow_first_call_costs_an_endpoint_no_turn() {
+    let (clock, snapshot) = snapshot(rows(2));
+    let balancer = Balancer::with_seed(Policy::default(), Arc::clone(&snapshot), 1);
+    for call in 0..460 {
+        let picked = balancer.pick(&PickRequest::any()).unwrap();
+        clock.advance(Duration::from_millis(if call == 0 { 80 } else { 1 }));
+        picked.finish(Outcome::Success);
+    }
+    assert!(snapshot.members().iter().all(|member| member.stats().calls().abs_diff(230) <= 1));
+}
+
+#[test]
+fn every_policy_ejects_an_endpoint_whose_calls_are_cancelled_when_they_are_overdue() {
+    for policy in policies() {
+        let (clock, snapshot) = snapshot(rows(3));
+        let balancer = Balancer::with_seed(policy.clone(), Arc::clone(&snapshot), 1);
+        let mut cancelled = 0;
+        for call in 0..300 {
+            let picked = balancer.pick(&PickRequest::hash(hash::mix(call))).unwrap();
+            if call >= 50 && picked.endpoint().id() == row(1).id() {
+                clock.advance(Duration::from_millis(15));
+                cancelled += 1;
+            } else {
+                clock.advance(Duration::from_millis(10));
+                picked.finish(Outcome::Success);
+            }
+        }
+        assert!((3..=4).contains(&cancelled) && snapshot.ejected_len() == 1, "{policy:?}: {cancelled}");
     }
 }
 

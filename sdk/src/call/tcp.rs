@@ -178,6 +178,15 @@ impl ServiceStream {
     }
 }
 
+impl Drop for ServiceStream {
+    fn drop(&mut self) {
+        // Neither an unused connection nor a protocol without responses leaves a call unanswered.
+        if !self.written || !self.picked.stats().service_has_answered() {
+            self.picked.expect_no_response();
+        }
+    }
+}
+
 impl AsyncRead for ServiceStream {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();

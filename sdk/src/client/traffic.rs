@@ -43,13 +43,13 @@ struct Source {
     durations: Durations,
 }
 
-/// Calls and failures of a service's endpoints at the last summary. Holds no endpoint, because one that has left counts
+/// Calls, failures and unanswered calls of a service's endpoints at the last summary. Holds no endpoint, because one that has left counts
 /// as ejected until it is dropped.
 #[derive(Default)]
 struct Seen {
     /// The keys belong to it, and begin again when the service is watched again.
     state: Weak<EjectionState>,
-    endpoints: HashMap<EndpointKey, (u64, u64)>,
+    endpoints: HashMap<EndpointKey, [u64; 3]>,
 }
 
 impl Traffic {
@@ -103,7 +103,7 @@ impl Traffic {
             let mut calls = of_service.advance(snapshot);
             seen.insert(Arc::clone(snapshot.service()), of_service);
             self.sources.lock().iter_mut().for_each(|source| source.advance(&mut calls));
-            if calls.calls > 0 || calls.errors > 0 {
+            if calls.calls > 0 || calls.errors + calls.unanswered > 0 {
                 summary.services.push(calls);
             }
         }
@@ -133,7 +133,7 @@ impl Source {
 }
 
 impl Seen {
-    /// Returns the calls since the last summary, with ejected endpoints first and then the most called.
+    /// Returns the calls since the last summary, with ejected endpoints first, then the failing and the most called.
     fn advance(&mut self, snapshot: &Snapshot) -> ServiceCalls {
         let mut before = std::mem::take(&mut self.endpoints);
         if !std::mem::replace(&mut self.state, Arc::downgrade(snapshot.ejections())).ptr_eq(&self.state) {
@@ -145,18 +145,22 @@ impl Seen {
             let (stats, mut row) = (member.stats(), EndpointCalls::default());
             row.ejected = stats.ejection_cause();
             if stats.calls() > 0 {
-                let (mut calls, mut errors) = before.get(&stats.key()).copied().unwrap_or_default();
-                (row.calls, row.errors) =
-                    (increase(&mut calls, stats.calls()), increase(&mut errors, stats.failures()));
-                self.endpoints.insert(stats.key(), (calls, errors));
+                let [mut calls, mut errors, mut unanswered] = before.get(&stats.key()).copied().unwrap_or_default();
+                row.calls = increase(&mut calls, stats.calls());
+                row.errors = increase(&mut errors, stats.failures());
+                row.unanswered = increase(&mut unanswered, stats.unanswered());
+                self.endpoints.insert(stats.key(), [calls, errors, unanswered]);
             }
             service.calls += row.calls;
             service.errors += row.errors;
-            if row.calls > 0 || row.errors > 0 || row.ejected.is_some() {
+            service.unanswered += row.unanswered;
+            if row.calls > 0 || row.errors + row.unanswered > 0 || row.ejected.is_some() {
                 listed.push((row, member.endpoint()));
             }
         }
-        listed.sort_unstable_by_key(|(row, _)| (row.ejected.is_none(), Reverse(row.calls)));
+        listed.sort_unstable_by_key(|(row, _)| {
+            (row.ejected.is_none(), Reverse(row.errors + row.unanswered), Reverse(row.calls))
+        });
         for (mut row, endpoint) in listed.into_iter().take(ENDPOINTS_MAX) {
             (row.id, row.node) = (endpoint.id().to_owned(), endpoint.node().to_owned());
             service.endpoints.push(row);

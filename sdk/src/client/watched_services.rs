@@ -11,7 +11,6 @@ use super::base::Base;
 use crate::balance::Balancer;
 use crate::call::{CallStats, ServiceCallStats};
 use crate::catalog::Snapshot;
-use crate::endpoint::Clock;
 use crate::error::Error;
 use crate::net::Dialer;
 use crate::peers::ClientGroup;
@@ -135,7 +134,7 @@ impl WatchedServices {
 /// Starts the tasks that watch a service. They end with the handle.
 fn start_watch(base: &Base, service: ServiceName, key: &str) -> WatchHandle {
     let Base { registry, config, .. } = base;
-    let snapshot = Snapshot::empty_with(service.as_str(), config.ejection.clone(), Clock::process());
+    let snapshot = Snapshot::empty_with(service.as_str(), config.ejection.clone(), config.clock.clone());
     let shared = Arc::new(ServiceState::new(snapshot, config.zone.clone()).with_patience(config.discover_timeout));
     let datacenter = config.datacenter.as_deref().unwrap_or_default();
     let store = config.cache_dir.as_deref().map(|folder| Store::new(folder, datacenter, key));

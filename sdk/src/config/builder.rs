@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use callboard_proto::{NodeName, ServiceName};
 
-use crate::endpoint::{Ejection, Endpoint};
+use crate::endpoint::{Clock, Ejection, Endpoint};
 use crate::error::Error;
 use crate::net::{Address, Dialer, TlsOptions};
 use crate::peers::SharedEjection;
@@ -41,6 +41,8 @@ pub struct ClientBuilder {
     pub(crate) watches_max: usize,
     pub(crate) discover_timeout: Duration,
     pub(crate) ejection: Ejection,
+    /// Times calls and ejections.
+    pub(crate) clock: Clock,
     pub(crate) shared_ejection: Option<SharedEjection>,
     pub(crate) zone: Option<String>,
     pub(crate) dialer: Dialer,
@@ -93,6 +95,7 @@ impl Default for ClientBuilder {
             watches_max: 1024,
             discover_timeout: Duration::from_secs(2),
             ejection: Ejection::default(),
+            clock: Clock::process(),
             shared_ejection: None,
             zone: None,
             dialer: Dialer::Tcp,

@@ -21,11 +21,28 @@ static TICKED: AtomicU64 = AtomicU64::new(1);
 static NEEDED_UNTIL: AtomicU64 = AtomicU64::new(0);
 static TICKER: OnceLock<Option<Thread>> = OnceLock::new();
 
-/// A coarse clock in milliseconds that is cheap to read: that of the process, or one that tests advance by hand.
+/// A coarse clock in milliseconds that is cheap to read: that of the process, or one that tests control.
 #[derive(Clone, Debug, Default)]
 pub struct Clock {
-    // In microseconds.
-    manual: Option<Arc<AtomicU64>>,
+    simulated: Option<Simulated>,
+}
+
+#[derive(Clone, Debug)]
+enum Simulated {
+    /// In microseconds.
+    Manual(Arc<AtomicU64>),
+    #[cfg(feature = "testing")]
+    Following { now: fn() -> Instant, started: Instant },
+}
+
+impl Simulated {
+    fn micros(&self) -> u64 {
+        match self {
+            Self::Manual(micros) => micros.load(Relaxed),
+            #[cfg(feature = "testing")]
+            Self::Following { now, started } => micros(now().saturating_duration_since(*started)) + MICROS,
+        }
+    }
 }
 
 impl Clock {
@@ -41,12 +58,18 @@ impl Clock {
     /// Returns a clock that moves only by [`Clock::advance`]; clones share it.
     #[must_use]
     pub fn manual() -> Self {
-        Self { manual: Some(Arc::new(AtomicU64::new(MICROS))) }
+        Self { simulated: Some(Simulated::Manual(Arc::new(AtomicU64::new(MICROS)))) }
     }
 
-    /// Advances a manual clock; has no effect on the clock of the process.
+    /// Returns a clock that follows another source of time, such as a runtime whose time is paused.
+    #[cfg(feature = "testing")]
+    pub(crate) fn following(now: fn() -> Instant) -> Self {
+        Self { simulated: Some(Simulated::Following { now, started: now() }) }
+    }
+
+    /// Advances a manual clock; has no effect on other clocks.
     pub fn advance(&self, by: Duration) {
-        if let Some(manual) = &self.manual {
+        if let Some(Simulated::Manual(manual)) = &self.simulated {
             manual.fetch_add(micros(by), Relaxed);
         }
     }
@@ -56,18 +79,18 @@ impl Clock {
     #[inline]
     #[must_use]
     pub fn coarse(&self) -> u64 {
-        match &self.manual {
+        match &self.simulated {
             None => TICKED.load(Relaxed),
-            Some(manual) => manual.load(Relaxed) / MICROS,
+            Some(simulated) => simulated.micros() / MICROS,
         }
     }
 
     /// Reads the exact time, and ticks.
     #[must_use]
     pub fn exact(&self) -> u64 {
-        match &self.manual {
+        match &self.simulated {
             None => refresh(),
-            Some(manual) => manual.load(Relaxed) / MICROS,
+            Some(simulated) => simulated.micros() / MICROS,
         }
     }
 
@@ -76,7 +99,7 @@ impl Clock {
     #[inline]
     #[must_use]
     pub fn micros(&self) -> u64 {
-        match &self.manual {
+        match &self.simulated {
             None => {
                 let now = micros(STARTED.get_or_init(Instant::now).elapsed()) + MICROS;
                 if now / MICROS > TICKED.load(Relaxed) {
@@ -84,7 +107,7 @@ impl Clock {
                 }
                 now
             }
-            Some(manual) => manual.load(Relaxed),
+            Some(simulated) => simulated.micros(),
         }
     }
 
@@ -92,15 +115,15 @@ impl Clock {
     /// minutes, not for order, and too slow for a pick.
     #[must_use]
     pub fn wall(&self) -> u64 {
-        match &self.manual {
-            None => SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, millis),
-            Some(manual) => Self::MANUAL_EPOCH * 1000 + (manual.load(Relaxed) - MICROS) / MICROS,
+        match &self.simulated {
+            Some(Simulated::Manual(manual)) => Self::MANUAL_EPOCH * 1000 + (manual.load(Relaxed) - MICROS) / MICROS,
+            _ => SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, millis),
         }
     }
 
     /// Keeps the clock ticking until `until`, in its own milliseconds.
     pub(crate) fn keep_until(&self, until: u64) {
-        if self.manual.is_some() {
+        if self.simulated.is_some() {
             return;
         }
         NEEDED_UNTIL.fetch_max(until, SeqCst);

@@ -9,12 +9,14 @@ use std::time::Duration;
 
 use super::clock::{Clock, millis};
 use super::outlier::Outliers;
+use super::recent_calls::{History, RecentCalls, Verdict};
 
 /// Holds the settings of passive ejection.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Ejection {
-    /// Failed calls in a row, on open connections, that eject an endpoint. A refused connection ejects it at once: the
-    /// endpoint does not listen, and no request was lost.
+    /// Calls in a row that fail or time out on open connections and eject an endpoint, unless its peers fail alike. With
+    /// [`Self::outliers`], half as many are enough where they set it clearly apart. A refused connection ejects it at
+    /// once: the endpoint does not listen, and no request was lost.
     pub failures_max: u32,
     /// The duration of the first ejection; doubled with each further one that no success interrupts.
     pub pause_base: Duration,
@@ -22,8 +24,7 @@ pub struct Ejection {
     pub pause_max: Duration,
     /// How many of a service's eligible endpoints may be ejected at once for failed calls, in percent; one always may,
     /// unless this is 0. When calls to all endpoints fail, the endpoints are rarely the cause, and the rest has to
-    /// carry the load. Refused connections do not count: a call to such an endpoint is certain to fail. At 50, the
-    /// default, failed calls alone never cause panic mode ([`crate::balance::BalancerSettings::panic_threshold`]).
+    /// carry the load. Refused connections do not count: a call to such an endpoint is certain to fail.
     pub share_max: u32,
     /// Outlier detection; `None` disables it.
     pub outliers: Option<Outliers>,
@@ -50,10 +51,12 @@ impl Ejection {
         pause(self.pause_base, self.pause_max, level, random)
     }
 
-    /// As [`Self::pause`]; for an outlier by the durations of [`Outliers`].
+    /// As [`Self::pause`]; for an outlier by the durations of [`Outliers`], where those are longer.
     pub(super) fn pause_for(&self, is_outlier: bool, level: u32, random: u32) -> u64 {
         match &self.outliers {
-            Some(outliers) if is_outlier => pause(outliers.pause_base, outliers.pause_max, level, random),
+            Some(outliers) if is_outlier => {
+                pause(outliers.pause_base, outliers.pause_max, level, random).max(self.pause(level, random))
+            }
             _ => self.pause(level, random),
         }
     }
@@ -104,6 +107,8 @@ pub struct EjectionState {
     /// When outlier detection last ran, in milliseconds of the clock.
     swept: AtomicU64,
     ejections: AtomicU64,
+    /// Boxed, because every call writes it and every pick reads the fields above.
+    recent: Box<RecentCalls>,
 }
 
 impl EjectionState {
@@ -144,6 +149,17 @@ impl EjectionState {
     #[must_use]
     pub fn ejections(&self) -> u64 {
         self.ejections.load(Relaxed)
+    }
+
+    #[inline]
+    pub(super) fn recent(&self) -> &RecentCalls {
+        &self.recent
+    }
+
+    /// Compares an endpoint with the other eligible ones.
+    pub(super) fn judge(&self, key: u32, history: History) -> Verdict {
+        let peers = self.eligible.load(Relaxed).saturating_sub(1);
+        self.recent.judge(key, history, peers, self.rule.failures_max.div_ceil(2))
     }
 
     pub(super) fn count_ejection(&self) {

@@ -1,15 +1,19 @@
 //! Outlier detection: which endpoints do worse than the others of their service.
 //!
 //! Two rules of Envoy's outlier detection (`success_rate` and `failure_percentage`), applied to the exact counts of one
-//! interval. One difference: with few endpoints a single failure among thousands of calls is 1.9 deviations off, so an
-//! endpoint must also be off by a stated gap. How long and how many are ejected is decided in `ejection`. Called by
-//! `Snapshot::eject_outliers`.
+//! interval. They find small differences that take many calls to see; `recent_calls` finds large ones at once. Unlike
+//! Envoy's, they do not eject an endpoint for what chance explains, or for an error that its peers have too. How long
+//! and how many are ejected is decided in `ejection`. Called by `Snapshot::eject_outliers`.
 
 use std::time::Duration;
 
 use super::tally::Tally;
 
-/// Holds the settings of outlier detection.
+/// An outlier's success rate is at least so many standard errors below the mean.
+const STANDARD_ERRORS: f64 = 5.0;
+
+/// Holds the settings of outlier detection. While it is on, an endpoint is also compared with its peers after each
+/// failed or overdue call.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Outliers {
     /// How often endpoints are compared, by the calls since the last comparison.
@@ -20,12 +24,12 @@ pub struct Outliers {
     pub rate_calls_min: u32,
     /// An endpoint is an outlier if its success rate is so many standard deviations below the mean …
     pub deviations: f64,
-    /// … and at least so many percentage points below it. 0 is Envoy's rule.
+    /// … and at least so many percentage points below it, by more than chance explains. 0 is Envoy's rule.
     pub gap_min: u32,
     /// Calls in the interval from which on a failure percentage counts.
     pub share_calls_min: u32,
-    /// An endpoint is an outlier if so many of its calls failed, in percent, whatever the others do. Above 100 disables
-    /// this rule.
+    /// An endpoint is an outlier if so many of its calls failed, in percent, and less than half as many of the others'.
+    /// Above 100 disables this rule.
     pub share_failed: u32,
     /// The duration of the first ejection; doubled with each further one, and halved again by each interval without
     /// one.
@@ -44,8 +48,8 @@ impl Default for Outliers {
             gap_min: 5,
             share_calls_min: 50,
             share_failed: 85,
-            pause_base: Duration::from_secs(10),
-            pause_max: Duration::from_secs(300),
+            pause_base: Duration::from_secs(5),
+            pause_max: Duration::from_secs(30),
         }
     }
 }
@@ -96,15 +100,22 @@ fn by_rate(rule: &Outliers, tallies: &[Tally]) -> Vec<usize> {
     let mean = counted.iter().map(|place| rate(tallies[*place])).sum::<f64>() / len;
     let variance = counted.iter().map(|place| (rate(tallies[*place]) - mean).powi(2)).sum::<f64>() / len;
     let least = (mean - rule.deviations * variance.sqrt()).min(mean - f64::from(rule.gap_min) / 100.0);
-    counted.into_iter().filter(|place| rate(tallies[*place]) < least).collect()
+    let is_significant = |tally: Tally| {
+        let standard_error = (mean * (1.0 - mean) / tally.total() as f64).sqrt();
+        rule.gap_min == 0 || mean - rate(tally) >= STANDARD_ERRORS * standard_error
+    };
+    counted.into_iter().filter(|place| rate(tallies[*place]) < least && is_significant(tallies[*place])).collect()
 }
 
 fn by_share(rule: &Outliers, tallies: &[Tally]) -> Vec<usize> {
-    let failed = |place: &usize| {
-        let tally = tallies[*place];
-        u64::from(tally.failures) * 100 >= tally.total() * u64::from(rule.share_failed)
-    };
-    counted(tallies, rule.share_calls_min, rule.endpoints_min).into_iter().filter(failed).collect()
+    let counted = counted(tallies, rule.share_calls_min, rule.endpoints_min);
+    let percent = |place: usize| 100.0 * f64::from(tallies[place].failures) / tallies[place].total() as f64;
+    let (sum, others) = (counted.iter().copied().map(percent).sum::<f64>(), counted.len().max(2) as f64 - 1.0);
+    let limit = f64::from(rule.share_failed);
+    counted
+        .into_iter()
+        .filter(|place| percent(*place) >= limit && (sum - percent(*place)) / others < limit / 2.0)
+        .collect()
 }
 
 #[cfg(test)]
@@ -134,6 +145,13 @@ mod tests {
     }
 
     #[test]
+    fn a_difference_that_chance_explains_makes_no_outlier() {
+        let mut tallies = vec![tally(50, 50); 20];
+        tallies[3] = tally(38, 62);
+        assert!(judged(&tallies).is_empty());
+    }
+
+    #[test]
     fn too_few_endpoints_or_calls_say_nothing() {
         let four = [tally(100, 0), tally(100, 0), tally(100, 0), tally(0, 100)];
         assert!(judged(&four).is_empty());
@@ -153,8 +171,7 @@ mod tests {
     proptest! {
         #[test]
         fn there_is_no_outlier_among_equals(successes in 0u32..500, failures in 0u32..500, len in 0usize..40) {
-            let rule = Outliers { share_failed: 101, ..Outliers::default() };
-            prop_assert!(find_outliers(&rule, &vec![tally(successes, failures); len], u32::MAX).is_empty());
+            prop_assert!(judged(&vec![tally(successes, failures); len]).is_empty());
         }
 
         #[test]

@@ -65,6 +65,30 @@ struct UsableResult {
     age: u64,
 }
 
+/// A result that a pick may use.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Offer {
+    rank: Rank,
+    in_flight: u32,
+}
+
+impl Offer {
+    /// Returns the position of its endpoint.
+    pub(crate) fn position(self) -> usize {
+        self.rank.position()
+    }
+
+    /// Returns the reported requests in flight, and the picks since.
+    pub(crate) fn in_flight(self) -> u32 {
+        self.in_flight
+    }
+
+    /// Reports whether its latency is clearly higher.
+    pub(crate) fn is_slower_than(self, other: Self) -> bool {
+        other.rank.latency() > 0 && self.rank.latency() > other.rank.latency() + SLACK
+    }
+}
+
 /// The usable results, by place.
 type Fresh = [Option<UsableResult>; RESULTS_MAX];
 
@@ -99,43 +123,47 @@ impl ProbePool {
     /// one more request in flight there; `None` when there are fewer than two results.
     #[inline]
     pub fn take(&self, now: u64, allows: impl Fn(usize) -> bool) -> Option<usize> {
+        let best = self.best(now, |position| allows(position).into())?;
+        self.count(best, now);
+        Some(best.position())
+    }
+
+    /// Returns the best result at `now`, with requests in flight counted per weight; a weight of 0 excludes an endpoint.
+    /// `None` when fewer than two results are left. Tells the prober that a pick needs results.
+    pub(crate) fn best(&self, now: u64, weight: impl Fn(usize) -> u32) -> Option<Offer> {
         self.demand.count();
         if now > self.until.load(Relaxed) && !self.is_choice(now) {
             return None;
         }
-        let best = self.best();
-        if !allows(best.position()) {
-            return self.take_allowed(now, allows);
-        }
-        self.count(best, now);
-        Some(best.position())
+        let mut count = 0;
+        let weighted = self.usable().map(|rank| (rank, weight(rank.position()))).filter(|(_, weight)| *weight > 0);
+        let (best, _) = weighted.inspect(|_| count += 1).min_by_key(|(rank, weight)| rank.per_weight(*weight))?;
+        (count >= CHOICE_MIN).then(|| self.offer(best))
     }
 
-    /// Returns the first rank. In rounds, each of which halves the candidates: one after the other would be a chain of
-    /// fifteen dependent comparisons.
-    #[inline]
-    fn best(&self) -> Rank {
-        let rank = |place: usize| self.ranks[place].load(Relaxed);
-        let eight: [u64; 8] = from_fn(|place| rank(place).min(rank(place + 8)));
-        let four: [u64; 4] = from_fn(|place| eight[place].min(eight[place + 4]));
-        Rank(four[0].min(four[2]).min(four[1].min(four[3])))
+    /// Returns the result of an endpoint, if it has one. Valid after [`Self::best`] returned one.
+    pub(crate) fn offer_of(&self, position: usize) -> Option<Offer> {
+        self.usable().find(|rank| rank.position() == position).map(|rank| self.offer(rank))
     }
 
-    #[cold]
-    fn take_allowed(&self, now: u64, allows: impl Fn(usize) -> bool) -> Option<usize> {
-        let ranks = self.ranks.iter().map(|rank| Rank(rank.load(Relaxed)));
-        let allowed = ranks.filter(|rank| *rank != Rank::NONE && allows(rank.position()));
-        let (count, best) = allowed.fold((0, Rank::NONE), |(count, best), rank| (count + 1, best.min(rank)));
-        if count < CHOICE_MIN {
-            return None;
-        }
-        self.count(best, now);
-        Some(best.position())
+    /// Reports whether requests overlap at many servers, so that queues may form.
+    pub(crate) fn is_busy(&self) -> bool {
+        self.threshold.load(Relaxed) > 1
+    }
+
+    fn usable(&self) -> impl Iterator<Item = Rank> {
+        self.ranks.iter().map(|rank| Rank(rank.load(Relaxed))).filter(|rank| *rank != Rank::NONE)
+    }
+
+    fn offer(&self, rank: Rank) -> Offer {
+        let result = ProbeResult(self.result[rank.place()].load(Relaxed));
+        Offer { rank, in_flight: UsableResult::new(result, rank, 0).in_flight }
     }
 
     /// Counts a pick on a result, which is removed with its last use.
     #[inline]
-    fn count(&self, best: Rank, now: u64) {
+    pub(crate) fn count(&self, offer: Offer, now: u64) {
+        let best = offer.rank;
         let next = best.picked();
         let _ = self.ranks[best.place()].compare_exchange(best.0, next.0, Relaxed, Relaxed);
         if next == Rank::NONE {
@@ -146,7 +174,7 @@ impl ProbePool {
     /// Ranks the remaining results where their order may change because the lowest latency does.
     #[inline(never)]
     fn used_up(&self, last: Rank, now: u64) {
-        let left = self.ranks.iter().filter(|rank| rank.load(Relaxed) != Rank::NONE.0).count();
+        let left = self.usable().count();
         if left < CHOICE_MIN || last.latency() <= self.least.load(Relaxed) {
             self.rank(&self.fresh(now), now);
         }

@@ -113,6 +113,14 @@ impl Rank {
         field(self.0, Self::USES_SHIFT, USES_BITS)
     }
 
+    /// Returns its place in an order in which requests in flight count per weight.
+    #[inline]
+    pub(super) fn per_weight(self, weight: u32) -> (bool, u32, Self) {
+        let in_flight = field(self.0, Self::FLIGHT_SHIFT, FLIGHT_BITS + 1) as f32 / weight as f32;
+        // The bits of positive floats are in the order of the numbers.
+        (self.0 >> Self::LAST_SHIFT != 0, in_flight.to_bits(), self)
+    }
+
     /// Returns the rank after a pick: one more in flight, one use less; [`Self::NONE`] after the last use.
     #[inline]
     pub(super) fn picked(self) -> Self {

@@ -1,18 +1,26 @@
 //! What this process learnt about one endpoint, in atomics that calls to other endpoints hardly slow down.
 //!
 //! Decides when an endpoint is ejected, gets a trial request and comes back. An ejection is hard (a connection was
-//! refused) or soft (calls failed, or the endpoint is an outlier); soft ejections are limited to a share of the
+//! refused) or soft (its calls fail or are overdue, and those of its peers are not); soft ejections are limited to a share of the
 //! service, see `ejection`. A snapshot passes the statistics on to its successor by instance id and address. Written by
 //! the guard of a pick; the part that policies read is `load`.
 
-use std::sync::atomic::{AtomicU16, AtomicU32, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU16, AtomicU32, AtomicU64, Ordering::Relaxed};
 
 use callboard_proto::api::traffic::EjectionCause;
 
 use super::load::EjectionMark;
 use super::load_table::{Cell, LoadTable};
+use super::recent_calls::{History, Verdict};
+use super::response_times::ResponseTimes;
 use super::tally::Tally;
 use super::{Clock, EjectionState, EndpointLoad, Latency, Load, Report};
+
+/// A cancelled call is overdue if it waited so much longer than calls to its service usually do, in microseconds.
+const OVERDUE_MARGIN: u32 = 1_000;
+
+/// The latency of an endpoint that would be ejected if there were room, in microseconds.
+const PENALTY_MICROS: f32 = 5_000_000.0;
 
 /// Why an endpoint is ejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,32 +43,33 @@ impl EndpointKey {
     }
 }
 
-/// Says how a call ended.
+/// Says how a call ended. A call that timed out or was cancelled is unanswered and has none of these outcomes; see
+/// [`crate::balance::PickGuard::timed_out`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Outcome {
     /// The endpoint answered, and the answer does not speak against it.
     Success,
     /// No connection could be made: the endpoint is ejected at once.
     ConnectFailed,
-    /// The call failed on an open connection: counts towards an ejection.
+    /// The call failed on an open connection (a 5xx, a server-side gRPC status, a broken connection): counts towards an
+    /// ejection.
     Failed,
 }
 
 /// Holds the live statistics of one endpoint.
-///
-/// Every call reads `cell`, and writes its load and `successes` or `failures`. Allocations start at multiples of 16 and
-/// take 64 bytes with the counts of an `Arc`, so no cache line (64 bytes) holds frequently written words of two
-/// endpoints, wherever they are allocated, without an alignment that would leave half of the memory empty.
 #[derive(Debug)]
-#[repr(C)]
 pub struct EndpointStats {
     cell: Cell,
+    key: EndpointKey,
     successes: AtomicU32,
+    /// Bad calls of this interval: failed or overdue.
     failures: AtomicU32,
     failures_in_row: AtomicU16,
     level: AtomicU16,
-    key: EndpointKey,
+    history: AtomicU64,
+    response_times: ResponseTimes,
     failures_ever: AtomicU32,
+    unanswered: AtomicU32,
     abandoned: AtomicU32,
 }
 
@@ -72,7 +81,10 @@ impl EndpointStats {
             successes: AtomicU32::new(0),
             failures: AtomicU32::new(0),
             failures_ever: AtomicU32::new(0),
+            unanswered: AtomicU32::new(0),
             abandoned: AtomicU32::new(0),
+            history: AtomicU64::new(0),
+            response_times: ResponseTimes::default(),
             failures_in_row: AtomicU16::new(0),
             level: AtomicU16::new(0),
             key: EndpointKey(cell.shared().next_key()),
@@ -131,13 +143,19 @@ impl EndpointStats {
         self.failures_ever.load(Relaxed).into()
     }
 
+    /// Returns the number of calls that timed out, or were cancelled before their response; wraps after 2^32.
+    #[must_use]
+    pub fn unanswered(&self) -> u64 {
+        self.unanswered.load(Relaxed).into()
+    }
+
     /// Returns the calls that ended without an outcome: cancelled, or the caller panicked.
     #[must_use]
     pub fn abandoned(&self) -> u64 {
         self.abandoned.load(Relaxed).into()
     }
 
-    /// Returns the failures since the last success; stops at 65,535.
+    /// Returns the failures and timeouts since the last success; stops at 65,535.
     #[must_use]
     pub fn failures_in_row(&self) -> u32 {
         self.failures_in_row.load(Relaxed).into()
@@ -148,6 +166,40 @@ impl EndpointStats {
     #[must_use]
     pub fn latency(&self) -> &Latency {
         self.load().latency()
+    }
+
+    /// Returns the recent times to a response.
+    #[inline]
+    pub(crate) fn response_times(&self) -> &ResponseTimes {
+        &self.response_times
+    }
+
+    /// Reports whether any endpoint of the service has ever given a good response.
+    pub(crate) fn service_has_answered(&self) -> bool {
+        self.shared().recent().latency() != 0
+    }
+
+    /// Records that a response of unknown outcome began after `took`, at `now`; both in microseconds.
+    pub(crate) fn time_head(&self, took: u32, now: u64) {
+        self.response_times.end_silence();
+        if took as f32 > self.latency().average() {
+            self.latency().observe(took as f32, now / 1000);
+        }
+    }
+
+    /// Records the time to a good response.
+    #[inline]
+    pub(crate) fn time_success(&self, took: u32, now: u64) {
+        self.response_times.answered(took);
+        self.shared().recent().answered(took);
+        self.latency().observe(took as f32, now / 1000);
+    }
+
+    /// Records the time that a call waited in vain: a lower bound of the latency.
+    pub(crate) fn time_failure(&self, took: u32, now: u64) {
+        self.response_times.failed(took);
+        let known = self.latency().average().max(self.shared().recent().latency() as f32);
+        self.latency().observe(known.max(took as f32), now / 1000);
     }
 
     /// Returns the load that the server reported last, if it ever did.
@@ -178,9 +230,29 @@ impl EndpointStats {
         self.load().is_ejected(now)
     }
 
-    /// Counts a call that ended without an outcome, which says nothing about the endpoint.
+    /// Counts a call that ended without an outcome.
     pub(crate) fn abandon(&self) {
         self.abandoned.fetch_add(1, Relaxed);
+    }
+
+    /// Reports whether a call that has waited so many microseconds would usually have its response.
+    pub(crate) fn is_overdue(&self, waited: u32) -> bool {
+        self.service_has_answered() && waited > self.shared().recent().latency().saturating_add(OVERDUE_MARGIN)
+    }
+
+    /// Records a call that its caller cancelled before the response. It speaks against the endpoint if it was overdue.
+    pub(crate) fn record_cancelled(&self, is_overdue: bool) {
+        self.unanswered.fetch_add(1, Relaxed);
+        if is_overdue {
+            self.failures.fetch_add(1, Relaxed);
+            self.judge(0);
+        }
+    }
+
+    /// Records a call that timed out.
+    pub(crate) fn record_timeout(&self) {
+        self.unanswered.fetch_add(1, Relaxed);
+        self.judge(self.count_in_row());
     }
 
     /// Claims the one trial request to an endpoint whose ejection time is over. True when the caller may call: the
@@ -210,26 +282,52 @@ impl EndpointStats {
         match outcome {
             Outcome::Success => {
                 self.successes.fetch_add(1, Relaxed);
+                self.remember(false);
                 self.clear();
             }
             Outcome::ConnectFailed => {
-                self.count_failure();
+                self.failures_ever.fetch_add(1, Relaxed);
+                self.count_in_row();
                 self.eject_for(Cause::Refused);
             }
             Outcome::Failed => {
-                let row = self.count_failure();
-                let on_trial = self.load().mark().has(EjectionMark::TRIAL);
-                if on_trial || row >= self.shared().rule().failures_max {
-                    self.eject_for(Cause::FailuresInRow);
-                }
+                self.failures_ever.fetch_add(1, Relaxed);
+                self.judge(self.count_in_row());
             }
         }
     }
 
-    /// Returns the failures in a row, this one included.
-    fn count_failure(&self) -> u32 {
+    /// Adds a call to the history of the endpoint and to that of its service.
+    fn remember(&self, is_bad: bool) -> History {
+        // Of two calls that end at the same moment one may be lost, which changes no rate.
+        let history = History(self.history.load(Relaxed)).with(is_bad);
+        self.history.store(history.0, Relaxed);
+        self.shared().recent().add(self.key.0, history);
+        history
+    }
+
+    /// Decides about an ejection after a bad call, which was the `in_row`-th failure in a row.
+    fn judge(&self, in_row: u32) {
+        let (shared, mark) = (self.shared(), self.load().mark());
+        let on_trial = mark.has(EjectionMark::TRIAL);
+        let cause = match shared.judge(self.key.0, self.remember(true)) {
+            Verdict::Outlier if shared.rule().outliers.is_some() => Cause::Outlier,
+            Verdict::Alike if on_trial => return self.restore(mark),
+            Verdict::Outlier | Verdict::Open if on_trial || in_row >= shared.rule().failures_max => {
+                Cause::FailuresInRow
+            }
+            _ => return,
+        };
+        if !self.eject_for(cause) && self.load().mark() == EjectionMark::NONE {
+            // Too many endpoints are ejected. Policies that go by latency avoid this one all the same.
+            self.response_times.penalize();
+            self.latency().observe(PENALTY_MICROS, self.clock().exact());
+        }
+    }
+
+    /// Counts a failure or a timeout, and returns how many there were in a row.
+    fn count_in_row(&self) -> u32 {
         self.failures.fetch_add(1, Relaxed);
-        self.failures_ever.fetch_add(1, Relaxed);
         let more = |row: u16| Some(row.saturating_add(1));
         let before = self.failures_in_row.fetch_update(Relaxed, Relaxed, more).unwrap_or(u16::MAX);
         u32::from(before.saturating_add(1))
@@ -248,6 +346,11 @@ impl EndpointStats {
         {
             return;
         }
+        self.restore(seen);
+    }
+
+    /// Ends the ejection that was read as `seen`.
+    fn restore(&self, seen: EjectionMark) {
         if !self.load().settle(seen, EjectionMark::NONE) {
             return;
         }
@@ -317,6 +420,7 @@ impl EndpointStats {
             Cause::Peers if seen != EjectionMark::NONE => {
                 seen.flags(EjectionMark::SOFT | EjectionMark::OUTLIER | EjectionMark::BY_PEERS)
             }
+            Cause::Outlier if seen.has(EjectionMark::SOFT) => EjectionMark::SOFT | EjectionMark::OUTLIER,
             _ if seen != EjectionMark::NONE => seen.flags(EjectionMark::SOFT | EjectionMark::OUTLIER),
             Cause::FailuresInRow => EjectionMark::SOFT,
             Cause::Outlier => EjectionMark::SOFT | EjectionMark::OUTLIER,

@@ -91,8 +91,8 @@ fn an_outlier_returns_only_by_a_trial_request() {
     assert!(!stats.is_ejected(clock.coarse()) && stats.claim());
     stats.record(Outcome::Success);
     assert!(!stats.load().is_soft_ejection() && stats.eject());
-    clock.advance(Duration::from_millis(14_999));
-    assert!(stats.is_ejected(clock.coarse()), "20 s less at most a quarter");
+    clock.advance(Duration::from_millis(7_499));
+    assert!(stats.is_ejected(clock.coarse()), "10 s less at most a quarter");
     clock.advance(Duration::from_secs(6));
     assert!(stats.claim());
     stats.record(Outcome::Success);
@@ -100,7 +100,7 @@ fn an_outlier_returns_only_by_a_trial_request() {
     stats.relax();
     stats.relax();
     assert!(stats.eject());
-    clock.advance(Duration::from_secs(10));
+    clock.advance(Duration::from_secs(5));
     assert!(!stats.is_ejected(clock.coarse()), "forgotten after calm intervals");
 }
 
@@ -132,21 +132,4 @@ fn an_ejected_endpoint_that_leaves_frees_the_fast_path() {
     assert!(shared.any());
     drop(stats);
     assert!(!shared.any());
-}
-
-#[test]
-fn no_cache_line_holds_words_of_two_endpoints_that_every_call_writes() {
-    const LINE: usize = 64;
-    const ALIGNED: usize = 16;
-    // The counts of the Arc come first.
-    let counts = 2 * size_of::<usize>();
-    let apart = (counts + size_of::<EndpointStats>()).next_multiple_of(ALIGNED);
-    let first = std::mem::offset_of!(EndpointStats, successes);
-    let last = std::mem::offset_of!(EndpointStats, failures);
-    assert_eq!((first, last, apart), (16, 20, 64));
-    for start in (0..LINE).step_by(ALIGNED) {
-        let ends = (start + counts + last) / LINE;
-        let begins = (start + apart + counts + first) / LINE;
-        assert!(begins > ends, "allocated at {start}");
-    }
 }

@@ -10,7 +10,7 @@ mod reporter;
 
 pub use names::{
     ABANDONED, CALLS, CALLS_FAILED, EJECTIONS, ENDPOINTS, HEDGES, HEDGES_WON, IN_FLIGHT, OUTCOMES_FAILED, PICKS,
-    SNAPSHOT_AGE, describe,
+    SNAPSHOT_AGE, UNANSWERED, describe,
 };
 pub use reporter::Reporter;
 

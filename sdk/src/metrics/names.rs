@@ -10,6 +10,8 @@ pub const PICKS: &str = "callboard_client_picks_total";
 pub const ABANDONED: &str = "callboard_client_abandoned_total";
 /// Counter by `service`: failures recorded for endpoints, including failing statuses and broken bodies.
 pub const OUTCOMES_FAILED: &str = "callboard_client_outcomes_failed_total";
+/// Counter by `service`: attempts that timed out, or were cancelled before their response.
+pub const UNANSWERED: &str = "callboard_client_unanswered_total";
 /// Counter by `service` and `policy`: started calls, regardless of their attempts.
 pub const CALLS: &str = "callboard_client_calls_total";
 /// Counter by `service`, `policy` and `reason`: calls that ended without a response, including refused ones
@@ -34,6 +36,7 @@ pub fn describe() {
     describe_counter!(PICKS, "endpoints picked, one per attempt");
     describe_counter!(ABANDONED, "calls dropped without an outcome");
     describe_counter!(OUTCOMES_FAILED, "failures recorded for endpoints");
+    describe_counter!(UNANSWERED, "attempts that timed out or were cancelled before their response");
     describe_counter!(TRIES_FAILED, "attempts without a response");
     describe_counter!(CALLS, "calls started");
     describe_counter!(CALLS_FAILED, "calls without a response");

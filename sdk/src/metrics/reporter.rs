@@ -11,7 +11,7 @@ use metrics::{Counter, counter, gauge};
 
 use super::names::{
     ABANDONED, CALLS, CALLS_FAILED, EJECTIONS, ENDPOINTS, HEDGES, HEDGES_WON, IN_FLIGHT, OUTCOMES_FAILED, PICKS,
-    SNAPSHOT_AGE,
+    SNAPSHOT_AGE, UNANSWERED,
 };
 use crate::balance::Balancer;
 use crate::call::{CallCounts, ServiceCallStats};
@@ -55,6 +55,7 @@ struct Reported {
     picks: u64,
     abandoned: u64,
     failures: u64,
+    unanswered: u64,
 }
 
 impl Reporter {
@@ -104,6 +105,7 @@ impl Reporter {
         let picks = counter!(PICKS, "service" => Arc::clone(&service));
         let abandoned = counter!(ABANDONED, "service" => Arc::clone(&service));
         let failures = counter!(OUTCOMES_FAILED, "service" => Arc::clone(&service));
+        let unanswered = counter!(UNANSWERED, "service" => Arc::clone(&service));
         let mut in_flight = 0;
         reported.retain(|key, reported| {
             // Read first, so that a call which ends now is reported next time.
@@ -111,6 +113,7 @@ impl Reporter {
             add(&picks, &mut reported.picks, reported.stats.calls());
             add(&abandoned, &mut reported.abandoned, reported.stats.abandoned());
             add(&failures, &mut reported.failures, reported.stats.failures());
+            add(&unanswered, &mut reported.unanswered, reported.stats.unanswered());
             in_flight += now_in_flight;
             now_in_flight > 0 || listed.contains(key)
         });
@@ -152,7 +155,7 @@ impl Reporter {
 
 impl Reported {
     fn new(stats: &Arc<EndpointStats>) -> Self {
-        Self { stats: Arc::clone(stats), picks: 0, abandoned: 0, failures: 0 }
+        Self { stats: Arc::clone(stats), picks: 0, abandoned: 0, failures: 0, unanswered: 0 }
     }
 }
 

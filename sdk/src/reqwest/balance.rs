@@ -16,7 +16,7 @@ use reqwest_middleware::{Error, Middleware, Next, Result};
 use tokio::time::Instant;
 
 use crate::balance::{Balancer, PickGuard, PickRequest};
-use crate::call::{AttemptLog, HashKey, ResolvedRules, ResponseClassifier, RetryPolicy};
+use crate::call::{AttemptLog, HashKey, ResolvedRules, RetryPolicy};
 use crate::directory::Directory;
 use crate::endpoint::{Endpoint, Outcome};
 use crate::error::{Cause, Reason};
@@ -216,7 +216,7 @@ fn set_endpoint(url: &mut Url, endpoint: &Endpoint) -> std::result::Result<(), C
 }
 
 /// Records the outcome, and attaches the guard to the body.
-fn attach_guard(response: Response, mut picked: PickGuard, routed: Option<&Routed<'_>>) -> Response {
+fn attach_guard(response: Response, picked: PickGuard, routed: Option<&Routed<'_>>) -> Response {
     let url = response.url().clone();
     let (mut head, body) = http::Response::<Body>::from(response).into_parts();
     // reqwest keeps the URL in an extension that only this builder can write.
@@ -226,9 +226,5 @@ fn attach_guard(response: Response, mut picked: PickGuard, routed: Option<&Route
     if let Some(routed) = routed {
         routed.chosen.change_response(&mut head.headers);
     }
-    let response = http::Response::from_parts(head, body);
-    if let Some(outcome) = ResponseClassifier::Http.head(&response) {
-        picked.record(outcome);
-    }
-    Response::from(response.map(|body| Body::wrap(HeldBody::new(body, picked))))
+    Response::from(HeldBody::classify(http::Response::from_parts(head, body), picked).map(Body::wrap))
 }

@@ -14,6 +14,7 @@ use super::shared::{Shared, Traffic};
 use super::state::State;
 use crate::client::Client;
 use crate::config::ClientBuilder;
+use crate::endpoint::Clock;
 use crate::error::Error;
 use crate::net::{Dialer, Memory, MemoryListener, memory};
 
@@ -81,7 +82,10 @@ impl Registry {
     /// Returns the settings of a client of this registry with one server, `one:1`. Further servers, with any name,
     /// reach the same registry; faults distinguish them.
     pub fn builder(&self) -> ClientBuilder {
-        Client::builder().server("one:1").dialer(self.dialer())
+        let mut builder = Client::builder().server("one:1").dialer(self.dialer());
+        // Ejections and response times follow tokio's time, which a test may pause.
+        builder.clock = Clock::following(|| tokio::time::Instant::now().into_std());
+        builder
     }
 
     /// Returns the dialer of this registry, which ignores the names of servers. For clients that only some faults

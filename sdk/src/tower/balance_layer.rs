@@ -21,7 +21,7 @@ use tower_service::Service;
 
 use super::held_body::HeldBody;
 use crate::balance::{Balancer, PickGuard, PickRequest};
-use crate::call::{AttemptLog, ResponseClassifier, ServiceRules};
+use crate::call::{AttemptLog, ServiceRules};
 use crate::catalog::Snapshot;
 use crate::client::Client;
 use crate::endpoint::{Endpoint, EndpointKey, Outcome};
@@ -73,7 +73,7 @@ pub trait Keep<R> {
 #[derive(Debug, Clone, Copy)]
 pub enum Whole {}
 
-/// The call ends with the body of its HTTP response; 502, 503 and 504 are failures.
+/// The call ends with the body of its HTTP response; any 5xx and gRPC's server-side statuses are failures.
 #[derive(Debug, Clone, Copy)]
 pub enum Bodies {}
 
@@ -89,11 +89,8 @@ impl<R> Keep<R> for Whole {
 impl<B: Body> Keep<Response<B>> for Bodies {
     type Response = Response<HeldBody<B, PickGuard>>;
 
-    fn keep(response: Response<B>, mut picked: PickGuard) -> Self::Response {
-        if let Some(outcome) = ResponseClassifier::Http.head(&response) {
-            picked.record(outcome);
-        }
-        response.map(|body| HeldBody::new(body, picked))
+    fn keep(response: Response<B>, picked: PickGuard) -> Self::Response {
+        HeldBody::classify(response, picked)
     }
 }
 

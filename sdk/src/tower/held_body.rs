@@ -6,20 +6,31 @@
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
+use http::{HeaderMap, Response};
 use http_body::{Body, Frame, SizeHint};
 
 use crate::balance::PickGuard;
+use crate::call::ResponseClassifier;
 use crate::endpoint::Outcome;
 
 /// A guard of a [`HeldBody`].
 pub trait Hold {
     /// Called when the body failed, before the guard is dropped.
     fn broke(&mut self) {}
+
+    /// Called with the outcome of a gRPC call, which is known at the end of its body.
+    fn ended(&mut self, outcome: Outcome) {
+        let _ = outcome;
+    }
 }
 
 impl Hold for PickGuard {
     fn broke(&mut self) {
         self.record(Outcome::Failed);
+    }
+
+    fn ended(&mut self, outcome: Outcome) {
+        self.record(outcome);
     }
 }
 
@@ -28,13 +39,37 @@ impl Hold for PickGuard {
 pub struct HeldBody<B, G> {
     body: B,
     guard: Option<G>,
+    /// Whether the outcome is in the trailers, which have not come yet.
+    awaits_status: bool,
 }
 
 impl<B: Body, G> HeldBody<B, G> {
     /// Wraps a body. Drops the guard immediately when there is nothing to read.
     pub fn new(body: B, guard: G) -> Self {
         let guard = (!body.is_end_stream()).then_some(guard);
-        Self { body, guard }
+        Self { body, guard, awaits_status: false }
+    }
+}
+
+impl<B: Body> HeldBody<B, PickGuard> {
+    /// Records the outcome of a response, by its head or else by its end, and holds the guard until then.
+    pub(crate) fn classify(response: Response<B>, mut picked: PickGuard) -> Response<Self> {
+        let without_body = || ResponseClassifier::Grpc.end(None).filter(|_| response.body().is_end_stream());
+        let outcome = ResponseClassifier::Http.head(&response).or_else(without_body);
+        match outcome {
+            Some(outcome) => picked.record(outcome),
+            None => picked.answered(),
+        }
+        response.map(|body| Self { awaits_status: outcome.is_none(), ..Self::new(body, picked) })
+    }
+}
+
+impl<B, G: Hold> HeldBody<B, G> {
+    fn end(&mut self, trailers: Option<&HeaderMap>) {
+        let outcome = ResponseClassifier::Grpc.end(trailers).filter(|_| self.awaits_status);
+        if let (Some(mut guard), Some(outcome)) = (self.guard.take(), outcome) {
+            guard.ended(outcome);
+        }
     }
 }
 
@@ -51,9 +86,11 @@ impl<B: Body + Unpin, G: Hold + Unpin> Body for HeldBody<B, G> {
                     guard.broke();
                 }
             }
-            Poll::Ready(None) => this.guard = None,
+            Poll::Ready(None) => this.end(None),
             // Some readers check `is_end_stream` and never poll past the last frame.
-            Poll::Ready(Some(Ok(_))) if this.body.is_end_stream() => this.guard = None,
+            Poll::Ready(Some(Ok(frame))) if frame.is_trailers() || this.body.is_end_stream() => {
+                this.end(frame.trailers_ref())
+            }
             Poll::Ready(Some(Ok(_))) | Poll::Pending => {}
         }
         frame

@@ -257,7 +257,8 @@ impl Default for EjectionConfig {
 #[derive(Debug, Clone, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct EjectionLayer {
-    /// Failed calls in a row that eject an instance; a refused connection ejects it at once. Default: 5.
+    /// Failed calls in a row that eject an instance, unless its peers fail alike; a refused connection ejects it at once.
+    /// Default: 5.
     failures_max: Option<u32>,
     /// The duration of the first ejection; each further one is twice as long. Default: `1s`.
     #[schemars(with = "Option<String>")]
@@ -267,7 +268,8 @@ pub(crate) struct EjectionLayer {
     pause_max: Option<Time>,
     /// How many instances may be ejected at once for failed calls, in percent. Default: 50.
     share_max: Option<u32>,
-    /// Whether instances that fail much more often than the others are ejected. Default: true.
+    /// Whether an instance that fails or hangs clearly more often than its peers is ejected, after half of `failures_max` such
+    /// calls at the earliest, and at first for five times `pause`. Default: true.
     outliers: Option<bool>,
 }
 

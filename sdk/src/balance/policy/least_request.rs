@@ -1,7 +1,7 @@
 //! Least request: the endpoint with the fewest calls of this process in flight, per weight.
 //!
-//! Of a few endpoints all are compared; of many, two that are drawn by weight. Ties are broken at random: with a fixed rule
-//! all clients without load would call the same endpoint. The load that servers report belongs to another policy.
+//! Of a few endpoints all are compared; of many, two that are drawn by weight. Ties are broken by a draw by weight, so that
+//! the weights also hold for a caller that makes one call at a time. The load that servers report belongs to another policy.
 
 use super::super::endpoint_set::EndpointSet;
 use super::super::hash;
@@ -10,8 +10,6 @@ use super::super::request::PickRequest;
 use super::two_choices::TwoChoices;
 use crate::endpoint::EndpointLoad;
 
-/// Random bits that break ties in a scan, below the load.
-const TIE_BITS: u32 = 16;
 /// The load of a position without an endpoint.
 const LOAD_MAX: u64 = u64::MAX >> 40;
 
@@ -40,26 +38,18 @@ impl LeastRequest {
     }
 
     fn scan(&self, set: &EndpointSet, request: &PickRequest<'_>, context: &mut PickContext<'_>) -> Option<usize> {
-        let mut tie = context.random();
-        let are_equal = self.choices.are_weights_equal();
-        let candidates = (0..set.len()).map(|nth| set.at(nth)).filter(|at| context.allows(set, request, *at));
-        let cost = |position: &usize| {
-            tie = tie.wrapping_mul(hash::GOLDEN).wrapping_add(1);
-            let load = load(set, *position);
-            // Load per weight above, random bits below, so that one comparison does both. The bits of positive floats are
-            // in the order of the numbers.
-            let per_weight = || (load as f64 / f64::from(set.weight_at(*position))).to_bits() >> TIE_BITS;
-            let load = if are_equal { load } else { per_weight() };
-            load << TIE_BITS | tie >> (u64::BITS - TIE_BITS)
-        };
-        candidates.min_by_key(cost)
+        let drawn = self.choices.one(set, request, context)?;
+        let start = hash::below(context.random() as u32, set.len());
+        let others = (start..set.len()).chain(0..start).map(|nth| set.at(nth));
+        let allowed = others.filter(|position| context.allows(set, request, *position));
+        Some(allowed.fold(drawn, |best, position| self.less_loaded(set, best, position)))
     }
 }
 
-/// Returns the calls in flight at `position`, the next one included.
+/// Returns the calls in flight at `position`.
 #[inline]
 fn load(set: &EndpointSet, position: usize) -> u64 {
-    set.load(position).map_or(LOAD_MAX, EndpointLoad::in_flight) + 1
+    set.load(position).map_or(LOAD_MAX, EndpointLoad::in_flight)
 }
 
 impl Picker for LeastRequest {

@@ -1,84 +1,74 @@
-//! Prequal: the endpoint that reported lately to be fast and not busy (Wydrowski et al., NSDI 2024).
+//! The default policy: weighted turns, corrected by the load that endpoints report (Prequal; Wydrowski et al., NSDI 2024).
 //!
-//! The rule and the probe results are in [`crate::endpoint::ProbePool`]; this file says which endpoints may be picked by
-//! them, and what happens without results. Endpoints that answer no probes would never be picked by results: they get the
-//! share of calls that their weights are of all, by peak EWMA among themselves. The others are picked by results, and by
-//! peak EWMA while there are fewer than two. When to probe is decided in `load`.
-
-use std::sync::Arc;
+//! `adaptive_rotation` proposes an endpoint. If that endpoint answers probes, the best result in
+//! [`crate::endpoint::ProbePool`] takes the call instead where it is clearly less loaded. While the service is busy, it
+//! also does so where the proposed endpoint has no result or reports a far higher latency, and always in a service
+//! that is larger than the pool, whose results are a sample by weight. When to probe is decided in
+//! `load`.
 
 use super::super::endpoint_set::EndpointSet;
 use super::super::picker::{PickContext, Picker};
 use super::super::request::PickRequest;
-use super::peak_ewma::PeakEwma;
+use super::PROBE_RESULTS;
+use super::adaptive_rotation::{AdaptiveRotation, Busy, may_relieve};
+use crate::endpoint::{EndpointStats, Offer};
 
-/// Picks by probe results.
-pub(super) struct Prequal {
-    /// The endpoints that answer probes.
-    probed: Fallback,
-    /// The endpoints that answer none, and the share of calls that goes to them, in 1 / 2^32.
-    unprobed: Option<(Fallback, u32)>,
-}
+/// Picks by turns and probe results.
+pub(super) struct Prequal(AdaptiveRotation);
 
-/// The policy that picks without probe results, over a part of the endpoints.
-struct Fallback {
-    set: EndpointSet,
-    picker: PeakEwma,
-}
-
-impl Fallback {
-    fn new(set: EndpointSet) -> Self {
-        Self { picker: PeakEwma::new(&set), set }
-    }
-
-    #[inline]
-    fn pick(&self, request: &PickRequest<'_>, context: &mut PickContext<'_>) -> Option<usize> {
-        self.picker.pick(&self.set, request, context)
+impl Prequal {
+    /// Builds it; `None` for an empty set.
+    pub(super) fn new(set: &EndpointSet, seed: u64) -> Option<Self> {
+        AdaptiveRotation::new(set, seed).map(Self)
     }
 }
 
-/// Builds the picker; where no endpoint answers probes, that of the policy without results.
-pub(super) fn prequal(set: &EndpointSet) -> Box<dyn Picker> {
-    let ports = set.snapshot().probe_ports();
-    let is_probed = |(position, _): &(u32, u32)| ports.get(*position as usize).is_some_and(|port| *port != 0);
-    let (probed, unprobed): (Vec<_>, Vec<_>) = set.weighted().partition(is_probed);
-    if probed.is_empty() {
-        return Box::new(PeakEwma::new(set));
-    }
-    if unprobed.is_empty() {
-        return Box::new(Prequal { probed: Fallback::new(set.clone()), unprobed: None });
-    }
-    let weight = |part: &[(u32, u32)]| part.iter().map(|(_, weight)| u128::from(*weight)).sum::<u128>();
-    let share = (weight(&unprobed) << 32) / (weight(&unprobed) + weight(&probed));
-    let part = |part| Fallback::new(EndpointSet::part(Arc::clone(set.snapshot()), part));
-    Box::new(Prequal { probed: part(probed), unprobed: Some((part(unprobed), share as u32)) })
+/// Reports whether an endpoint of the set answers probes.
+pub(in crate::balance) fn is_probed(set: &EndpointSet) -> bool {
+    (0..set.len()).any(|nth| answers_probes(set, set.at(nth)))
+}
+
+fn answers_probes(set: &EndpointSet, position: usize) -> bool {
+    set.snapshot().probe_ports().get(position).is_some_and(|port| *port != 0)
 }
 
 impl Picker for Prequal {
     #[inline]
     fn pick(&self, set: &EndpointSet, request: &PickRequest<'_>, context: &mut PickContext<'_>) -> Option<usize> {
-        if let Some((unprobed, share)) = &self.unprobed
-            && ((context.random() >> 32) as u32) < *share
-            && let Some(position) = unprobed.pick(request, context)
-        {
-            return Some(position);
+        let proposed = self.0.pick(set, request, context)?;
+        if !answers_probes(set, proposed) {
+            return Some(proposed);
         }
-        let snapshot = set.snapshot();
-        let now = snapshot.ejections().clock().coarse();
-        let allows =
-            |position| self.probed.set.weight_at(position) > 0 && context.allows(&self.probed.set, request, position);
-        if let Some(position) = snapshot.probe_pool().take(now, allows) {
-            return Some(position);
-        }
-        // The call may have tried all endpoints that answer probes.
-        let probed = self.probed.pick(request, context);
-        probed.or_else(|| self.unprobed.as_ref().and_then(|(unprobed, _)| unprobed.pick(request, context)))
+        let (pool, own) = (set.snapshot().probe_pool(), set.stats(proposed)?);
+        let now = own.clock().micros();
+        // A process may answer probes and no calls.
+        let is_trusted = |other: &EndpointStats| {
+            (other.calls() == 0 || other.response_times().expected(now) > 0) && may_relieve(other, own, now)
+        };
+        let weight = |position| {
+            let is_usable = position == proposed || set.stats(position).is_some_and(is_trusted);
+            if is_usable && context.allows(set, request, position) { set.weight_at(position) } else { 0 }
+        };
+        let Some(best) = pool.best(now / 1000, weight) else { return Some(proposed) };
+        let busy =
+            |offer: Offer| Busy { in_flight: offer.in_flight() as f32, weight: set.weight_at(offer.position()) as f32 };
+        let chosen = match pool.offer_of(proposed) {
+            _ if pool.is_busy() && set.len() > PROBE_RESULTS => best,
+            Some(offer) if busy(offer).exceeds(busy(best), 1.0) => best,
+            Some(offer) if pool.is_busy() && offer.is_slower_than(best) => best,
+            Some(offer) => offer,
+            None if pool.is_busy() => best,
+            None => return Some(proposed),
+        };
+        pool.count(chosen, now / 1000);
+        Some(chosen.position())
     }
 }
 
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;
+    use std::sync::Arc;
     use std::sync::atomic::AtomicU64;
     use std::time::Duration;
 
@@ -114,13 +104,64 @@ mod tests {
     }
 
     #[test]
-    fn recent_results_decide_and_without_them_in_flight_does() {
+    fn results_decide_where_they_differ_clearly_and_turns_do_otherwise() {
         let (balancer, clock) = balancer(4, 0);
-        assert_eq!(counts(&balancer, 400).len(), 4, "no results yet");
-        (0..4).for_each(|position| note(&balancer, position, 2, if position == 2 { 500 } else { 5_000 }));
-        assert!(counts(&balancer, 1).contains_key("web-02"));
+        let picks = |load: fn(usize) -> (u32, u32)| {
+            let pick = |_| {
+                (0..4).for_each(|position| note(&balancer, position, load(position).0, load(position).1));
+                counts(&balancer, 1).into_keys()
+            };
+            (0..400).flat_map(pick).filter(|id| id == "web-02").count()
+        };
+        assert!(picks(|position| (0, if position == 2 { 500 } else { 5_000 })).abs_diff(100) <= 1, "idle");
+        assert!(picks(|position| (if position == 2 { 2 } else { 3 }, 5_000)).abs_diff(100) <= 1, "one call less");
+        assert_eq!(picks(|position| (if position == 2 { 1 } else { 3 }, 5_000)), 400);
+        assert_eq!(picks(|position| (2, if position == 2 { 500 } else { 5_000 })), 400);
         clock.advance(Duration::from_millis(1100));
-        assert_eq!(counts(&balancer, 400).len(), 4);
+        assert_eq!(counts(&balancer, 400).len(), 4, "the results are too old");
+    }
+
+    #[test]
+    fn weights_hold_under_any_load() {
+        for in_flight in [0, 1, 4, 30] {
+            let (clock, mut random) = (Clock::manual(), fastrand::Rng::with_seed(1));
+            let weight = |n: usize| if n == 0 { 3 } else { 1 };
+            let rows =
+                (0..5).map(|n| Endpoint::new(&format!("{n}"), "10.0.0.1", 80).probed_on(1).weighted(weight(n), 1));
+            let snapshot = Arc::new(Snapshot::empty_with("web", Ejection::default(), clock.clone()).next(rows, 1));
+            let (balancer, mut held) = (Balancer::with_seed(Policy::PREQUAL, Arc::clone(&snapshot), 1), Vec::new());
+            for _ in 0..3_000 {
+                let reported = |n: usize| snapshot.stats(n).unwrap().in_flight() as u32;
+                (0..5).for_each(|n| note(&balancer, n, reported(n), 1_000 + n as u32 * 50));
+                held.push(balancer.pick(&PickRequest::any()).unwrap());
+                clock.advance(Duration::from_millis(1));
+                if held.len() > in_flight * 7 {
+                    held.swap_remove(random.usize(..held.len())).finish(Outcome::Success);
+                }
+            }
+            let percent = |n: usize| snapshot.stats(n).unwrap().calls() as f32 / 30.0;
+            let shares: Vec<f32> = (0..5).map(percent).collect();
+            assert!(
+                (0..5).all(|n| (shares[n] - weight(n) as f32 * 100.0 / 7.0).abs() < 5.0),
+                "{in_flight}: {shares:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn an_endpoint_that_hangs_is_not_picked_for_its_good_reports() {
+        let (balancer, clock) = balancer(3, 0);
+        let mut hanging = Vec::new();
+        for _ in 0..300 {
+            (0..3).for_each(|position| note(&balancer, position, if position == 0 { 0 } else { 3 }, 1_000));
+            let picked = balancer.pick(&PickRequest::any()).unwrap();
+            clock.advance(Duration::from_millis(10));
+            match picked.endpoint().id() {
+                "web-00" => hanging.push(picked),
+                _ => picked.finish(Outcome::Success),
+            }
+        }
+        assert!(hanging.len() <= 6, "{}", hanging.len());
     }
 
     #[test]

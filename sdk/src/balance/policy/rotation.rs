@@ -1,4 +1,4 @@
-//! A fixed order of endpoints that picks walk by turns: what both round robins are made of.
+//! A fixed order of endpoints that picks walk by turns: what the round robins are made of.
 //!
 //! A pick is a turn and one load. An endpoint that is not allowed costs another turn, not the next slot: with the next slot
 //! the neighbour of a dead endpoint would get twice its load.
@@ -17,18 +17,31 @@ const TURNS_MAX: u32 = 16;
 pub(super) struct Rotation {
     slots: Box<[u32]>,
     len: FastRemainder,
+    has_moving_start: bool,
 }
 
 impl Rotation {
     /// Builds the rotation of a list; `None` when it is empty.
     pub(super) fn new(slots: Vec<u32>) -> Option<Self> {
         let len = u32::try_from(slots.len()).ok().filter(|len| *len > 0)?;
-        Some(Self { slots: slots.into(), len: FastRemainder::by(len) })
+        Some(Self { slots: slots.into(), len: FastRemainder::by(len), has_moving_start: false })
+    }
+
+    /// Begins each round at another slot, by steps of the golden ratio. In a fixed order, a caller whose requests repeat with the length of a round
+    /// would send all its failing or heavy ones to one endpoint.
+    pub(super) fn with_moving_start(self) -> Self {
+        Self { has_moving_start: true, ..self }
     }
 
     #[inline]
     fn at(&self, turn: u64) -> usize {
-        self.slots[self.len.of(turn as u32) as usize] as usize
+        let mut slot = self.len.of(turn as u32);
+        if self.has_moving_start {
+            let len = self.slots.len() as u32;
+            let phase = u64::from(turn as u32 / len).wrapping_mul(hash::GOLDEN) >> 32;
+            slot = self.len.of(slot + hash::below(phase as u32, len));
+        }
+        self.slots[slot as usize] as usize
     }
 }
 

@@ -4,7 +4,7 @@
 
 use super::super::endpoint_set::EndpointSet;
 use super::super::hash;
-use super::super::picker::PickContext;
+use super::super::picker::{PickContext, Picker};
 use super::super::request::PickRequest;
 use super::random::Draw;
 
@@ -46,6 +46,16 @@ impl TwoChoices {
         self.search(set, request, context, random, better)
     }
 
+    /// Draws one allowed endpoint.
+    pub(super) fn one(
+        &self,
+        set: &EndpointSet,
+        request: &PickRequest<'_>,
+        context: &mut PickContext<'_>,
+    ) -> Option<usize> {
+        self.0.pick(set, request, context)
+    }
+
     fn search(
         &self,
         set: &EndpointSet,
@@ -77,7 +87,7 @@ impl TwoChoices {
     }
 
     #[inline]
-    pub(super) fn are_weights_equal(&self) -> bool {
+    fn are_weights_equal(&self) -> bool {
         matches!(self.0, Draw::Uniform)
     }
 }

@@ -1,0 +1,104 @@
+//! Weighted turns that pass over an endpoint which is clearly slower or busier than its peers: the core of the default
+//! policy.
+//!
+//! Endpoints that are about equally well keep their turns, so their shares are those of their weights at any rate. An
+//! endpoint is compared with a few others, by what this process saw of its own calls. A slower one keeps its turn by a
+//! chance that falls steeply with the ratio and rises again while it is not called, so that its recovery is noticed.
+
+use super::super::endpoint_set::EndpointSet;
+use super::super::hash;
+use super::super::picker::{PickContext, Picker};
+use super::super::request::PickRequest;
+use super::rotation::Rotation;
+use super::weighted_round_robin::weighted_round_robin;
+use crate::endpoint::EndpointStats;
+
+/// The number of peers with which an endpoint is compared.
+const PEERS: u32 = 3;
+/// Turns taken before the call goes to the peer that was better than the last of them.
+const TURNS_MAX: u32 = 4;
+/// Added to both response times before they are compared, in microseconds: smaller differences are noise.
+const LATENCY_NOISE: f32 = 500.0;
+/// An endpoint that is up to so many times slower than a peer is about equally well.
+const SLOWER_MIN: f32 = 2.0;
+/// A higher ratio counts as this one, which bounds the time until the endpoint is tried again.
+const SLOWER_MAX: f32 = 10.0;
+/// The ratio is halved for each such time without a call, in microseconds.
+const HALF_LIFE: f32 = 5_000_000.0;
+/// An endpoint with up to so many times the calls in flight of a peer, and one more, is about equally busy.
+const BUSIER_MIN: f32 = 1.5;
+
+/// Picks by turns, response times and calls in flight.
+#[derive(Debug)]
+pub(super) struct AdaptiveRotation(Rotation);
+
+/// Calls in flight at an endpoint, and its weight.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Busy {
+    pub(super) in_flight: f32,
+    pub(super) weight: f32,
+}
+
+impl Busy {
+    /// Reports whether it has clearly more in flight for its weight.
+    pub(super) fn exceeds(self, other: Self, factor: f32) -> bool {
+        let one_call = self.weight.max(other.weight);
+        self.in_flight * other.weight > factor * other.in_flight * self.weight + one_call
+    }
+}
+
+impl AdaptiveRotation {
+    /// Builds it; `None` for an empty set.
+    pub(super) fn new(set: &EndpointSet, seed: u64) -> Option<Self> {
+        weighted_round_robin(set, seed).map(|rotation| Self(rotation.with_moving_start()))
+    }
+}
+
+impl Picker for AdaptiveRotation {
+    fn pick(&self, set: &EndpointSet, request: &PickRequest<'_>, context: &mut PickContext<'_>) -> Option<usize> {
+        let now = set.snapshot().ejections().clock().micros();
+        let mut better = None;
+        for _ in 0..TURNS_MAX {
+            let position = self.0.pick(set, request, context)?;
+            // Not a turn of its own, which the rotation would lose.
+            let random = context.peek_random();
+            let start = hash::below(random as u32, set.len());
+            let peers = (start..set.len()).chain(0..start).map(|nth| set.at(nth)).filter(|peer| *peer != position);
+            let mut peers = peers.filter(|peer| context.allows(set, request, *peer)).take(PEERS as usize);
+            let luck = (random >> 40) as f32 / (1u32 << 24) as f32;
+            better = peers.find(|peer| gives_way(set, position, *peer, now, luck));
+            if better.is_none() {
+                return Some(position);
+            }
+        }
+        better
+    }
+}
+
+/// Reports whether an endpoint loses its turn because of a peer. `luck` is random, from 0 to 1.
+fn gives_way(set: &EndpointSet, position: usize, peer: usize, now: u64, luck: f32) -> bool {
+    let (Some(own), Some(other)) = (set.stats(position), set.stats(peer)) else { return false };
+    let busy = |stats: &EndpointStats, position| Busy {
+        in_flight: stats.in_flight() as f32,
+        weight: set.weight_at(position) as f32,
+    };
+    let is_busier = busy(own, position).exceeds(busy(other, peer), BUSIER_MIN) && may_relieve(other, own, now);
+    is_busier || luck >= (SLOWER_MIN / slower(own, other, now)).powi(4)
+}
+
+/// Reports whether `helper` may take calls from a busier endpoint. It may be idle only because it fails fast, or because
+/// it is avoided for being slow.
+pub(super) fn may_relieve(helper: &EndpointStats, busier: &EndpointStats, now: u64) -> bool {
+    helper.failures_in_row() <= busier.failures_in_row() && slower(helper, busier, now) <= SLOWER_MIN
+}
+
+/// Returns how many times slower an endpoint is than a peer at least; 1 if it is not slower, or the peer has never
+/// responded.
+fn slower(own: &EndpointStats, peer: &EndpointStats, now: u64) -> f32 {
+    let (own, expected) = (own.response_times(), peer.response_times().expected(now));
+    let ratio = (own.at_least(now) as f32 + LATENCY_NOISE) / (expected as f32 + LATENCY_NOISE);
+    if expected == 0 || ratio <= SLOWER_MIN {
+        return 1.0;
+    }
+    (ratio.min(SLOWER_MAX) * (-(own.idle(now) as f32) / HALF_LIFE).exp2()).max(1.0)
+}

@@ -1,0 +1,174 @@
+//! How long calls to one endpoint wait for their response, in a form that one slow call does not distort.
+//!
+//! An endpoint is slow when its last two calls both were, or when a call is still waiting and nothing has come back
+//! since. One quick response ends that. Written by the guard of a call, read by the default policy. Threads may
+//! overwrite each other's samples, which loses a sample and nothing else. All times are in microseconds.
+
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
+
+/// The mean moves by one part in so many towards each sample.
+const SAMPLES: u64 = 8;
+
+/// The recent response times of one endpoint. 0 means unknown.
+#[derive(Debug, Default)]
+pub(crate) struct ResponseTimes {
+    last: AtomicU32,
+    before_last: AtomicU32,
+    mean: AtomicU32,
+    called_at: AtomicU64,
+    /// The start of the first call since the last response.
+    silent_since: AtomicU64,
+}
+
+impl ResponseTimes {
+    /// Records the start of a call.
+    #[inline]
+    pub(crate) fn begin(&self, now: u64) {
+        self.called_at.store(now, Relaxed);
+        if self.silent_since.load(Relaxed) == 0 {
+            self.silent_since.store(now, Relaxed);
+        }
+    }
+
+    /// Records a response that was no failure.
+    #[inline]
+    pub(crate) fn answered(&self, took: u32) {
+        self.end_silence();
+        self.add(took.max(1));
+    }
+
+    /// Records that a response began.
+    #[inline]
+    pub(crate) fn end_silence(&self) {
+        self.silent_since.store(0, Relaxed);
+    }
+
+    /// Records that the call which began at `begun` no longer waits.
+    #[inline]
+    pub(crate) fn stop_waiting(&self, begun: u64) {
+        if self.silent_since.load(Relaxed) == begun {
+            self.end_silence();
+        }
+    }
+
+    /// Records a call without a good response. That would have taken at least `took`, so this can only make the endpoint
+    /// look slower.
+    pub(crate) fn failed(&self, took: u32) {
+        let mean = self.mean.load(Relaxed);
+        if took > mean {
+            let floor = self.floor();
+            self.push(took.max(floor));
+            // Without a good response the mean stays unknown: the endpoint is no measure for others.
+            if mean != 0 {
+                self.mean.store(moving_mean(mean, took), Relaxed);
+            }
+        }
+    }
+
+    /// Makes the endpoint look as slow as possible, until its next good response.
+    pub(crate) fn penalize(&self) {
+        self.last.store(u32::MAX, Relaxed);
+        self.before_last.store(u32::MAX, Relaxed);
+    }
+
+    /// Returns a time that calls take at least: the shorter of the last two, or the present silence.
+    #[inline]
+    pub(crate) fn at_least(&self, now: u64) -> u32 {
+        self.floor().max(self.silence(now))
+    }
+
+    /// Returns the time that a call may be expected to take; 0 before the first good response.
+    #[inline]
+    pub(crate) fn expected(&self, now: u64) -> u32 {
+        match self.mean.load(Relaxed) {
+            0 => 0,
+            mean => mean.max(self.at_least(now)),
+        }
+    }
+
+    /// Returns the time since the last call began.
+    pub(crate) fn idle(&self, now: u64) -> u64 {
+        now.saturating_sub(self.called_at.load(Relaxed))
+    }
+
+    fn floor(&self) -> u32 {
+        self.last.load(Relaxed).min(self.before_last.load(Relaxed))
+    }
+
+    fn silence(&self, now: u64) -> u32 {
+        match self.silent_since.load(Relaxed) {
+            0 => 0,
+            since => u32::try_from(now.saturating_sub(since)).unwrap_or(u32::MAX),
+        }
+    }
+
+    fn add(&self, took: u32) {
+        let is_second = self.before_last.load(Relaxed) == 0;
+        self.push(took);
+        let mean = match self.mean.load(Relaxed) {
+            // The first call also opened a connection.
+            first if first != 0 && is_second => first.min(took),
+            mean => moving_mean(mean, took),
+        };
+        self.mean.store(mean, Relaxed);
+    }
+
+    fn push(&self, took: u32) {
+        self.before_last.store(self.last.load(Relaxed), Relaxed);
+        self.last.store(took, Relaxed);
+    }
+}
+
+/// Moves a mean towards a sample; a mean of 0 is unknown.
+pub(super) fn moving_mean(mean: u32, sample: u32) -> u32 {
+    match mean {
+        0 => sample,
+        _ => ((u64::from(mean) * (SAMPLES - 1) + u64::from(sample)) / SAMPLES) as u32,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn after(samples: &[u32]) -> ResponseTimes {
+        let times = ResponseTimes::default();
+        samples.iter().for_each(|took| times.answered(*took));
+        times
+    }
+
+    #[test]
+    fn two_slow_calls_count_and_one_does_not() {
+        assert_eq!(after(&[900]).at_least(1), 0);
+        assert_eq!(after(&[10, 10, 900]).at_least(1), 10);
+        assert_eq!(after(&[10, 800, 900]).at_least(1), 800);
+        assert_eq!(after(&[800, 900, 10]).at_least(1), 10);
+        assert_eq!(after(&[900, 10]).expected(1), 10, "the first call does not stay in the mean");
+    }
+
+    #[test]
+    fn silence_lasts_from_the_first_waiting_call_to_any_response() {
+        let times = after(&[10, 10]);
+        times.begin(1_000);
+        times.begin(1_500);
+        assert_eq!((times.at_least(2_000), times.idle(2_000)), (1_000, 500));
+        times.stop_waiting(1_500);
+        assert_eq!(times.at_least(2_000), 1_000, "the first call is still waiting");
+        times.answered(10);
+        assert_eq!(times.at_least(2_000), 10);
+    }
+
+    proptest! {
+        #[test]
+        fn a_failure_never_makes_an_endpoint_look_faster(
+            samples in proptest::collection::vec(1u32..100_000, 0..6), took in 0u32..200_000,
+        ) {
+            let times = after(&samples);
+            let before = (times.at_least(1), times.expected(1));
+            times.failed(took);
+            prop_assert!(times.at_least(1) >= before.0 && times.expected(1) >= before.1);
+        }
+    }
+}
