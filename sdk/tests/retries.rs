@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use callboard::call::{
     BreakerSettings, Deadline, HedgeSettings, HttpSettings, LimitSettings, PropagatedContext, Reason, RetryBudget,
-    RetryPolicy,
+    RetryPolicy, UNDELIVERED,
 };
 use http::Method;
 use tokio::time::Instant;
@@ -66,6 +66,73 @@ async fn only_a_body_up_to_the_limit_is_sent_again() {
         "good",
         "the policy allows any method"
     );
+}
+
+fn refusal(reason: &str) -> Action {
+    Action::Respond(503, vec![(UNDELIVERED, reason.to_owned()), ("retry-after", "1".to_owned())])
+}
+
+#[tokio::test(start_paused = true)]
+async fn refusals_do_not_use_up_attempts_and_only_a_dead_application_is_ejected_at_once() {
+    let world = World::new(|host, _| match host {
+        "good" => status(200),
+        "dead" => refusal("unreachable"),
+        _ => refusal("overloaded"),
+    });
+    let calls = world.calls(&["busy", "crowded", "dead", "full", "good"], world.settings());
+    let mut retried = request(Method::POST, "pay");
+    retried.headers_mut().insert("callboard-attempt", "2".parse().unwrap());
+    assert_eq!(read(calls.send(retried).await.unwrap()).await, (200, "good".into()));
+    assert!(world.sent().len() == 5 && world.sent().iter().all(|sent| sent.body == "pay"));
+    let snapshot = calls.balancer().snapshot();
+    let failures: Vec<u64> = snapshot.members().iter().map(|member| member.stats().failures()).collect();
+    assert_eq!((failures, snapshot.ejected_len()), (vec![1, 1, 1, 1, 0], 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_last_refusal_is_returned_at_once_and_without_its_mark() {
+    let never = |world: &World| HttpSettings { retry: RetryPolicy::never(), ..world.settings() };
+    let cases: [(fn(&World) -> HttpSettings, _, _); 3] = [
+        (World::settings, RetryBudget::default(), "two"),
+        (World::settings, RetryBudget::new(0.0, 0), "one"),
+        (never, RetryBudget::default(), "one"),
+    ];
+    for (settings, budget, last) in cases {
+        let (world, begun) = (World::new(|_, _| refusal("overloaded")), Instant::now());
+        let calls = Calls::with(balancer(&["one", "two"]), settings(&world), Arc::new(budget));
+        let response = calls.send(request(Method::POST, "pay")).await.unwrap();
+        assert!(!response.headers().contains_key(UNDELIVERED));
+        assert_eq!((read(response).await, begun.elapsed()), ((503, last.into()), Duration::ZERO));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_refusal_does_not_hide_that_a_later_attempt_was_delivered() {
+    let world = World::new(|host, _| if host == "a" { refusal("overloaded") } else { Action::Close });
+    let error = world.calls(&["a", "b", "c"], world.settings()).send(request(Method::POST, "pay")).await.unwrap_err();
+    assert_eq!((error.reason, error.is_unsent(), world.count("c")), (Reason::Broken, false, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_refused_body_is_sent_again_up_to_the_limit() {
+    let world = World::new(|host, _| if host == "full" { refusal("overloaded") } else { status(200) });
+    for (length, host) in [(64 * 1024, "good"), (64 * 1024 + 1, "full")] {
+        let post = request(Method::POST, "").map(|_| vec![b'x'; length].into());
+        let response = world.calls(&["full", "good"], world.settings()).send(post).await.unwrap();
+        assert_eq!((read(response).await.1, world.sent().pop().unwrap().body.len()), (host.into(), length));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_second_send_after_a_reused_connection_broke_is_an_attempt() {
+    for attempts_max in 1..=5 {
+        let world = World::new(|_, nth| if nth == 0 { status(200) } else { Action::Close });
+        let retry = RetryPolicy { attempts_max, ..RetryPolicy::default() };
+        let calls = world.calls(&["one"], HttpSettings { retry, ..world.settings() });
+        read(calls.send(get()).await.unwrap()).await;
+        let error = calls.send(request(Method::PUT, "x")).await.unwrap_err();
+        assert_eq!((world.count("one") - 1, error.attempts.len()), (attempts_max, attempts_max), "{error}");
+    }
 }
 
 #[tokio::test(start_paused = true)]

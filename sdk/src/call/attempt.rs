@@ -1,13 +1,15 @@
 //! One attempt of a call at one endpoint: the connection, the request and the response headers, within the time
 //! allowed.
 //!
-//! Records the outcome for the endpoint. If the server had closed a reused connection, a new connection replaces it
-//! within the same attempt. [`super::retry_loop`] decides whether another attempt follows.
+//! Records the outcome for the endpoint. If the server had closed a reused connection, the request is sent once more
+//! on a new connection; that counts as an attempt unless the first one is known to be undelivered.
+//! [`super::retry_loop`] decides whether another attempt follows.
 
 use std::pin::{Pin, pin};
+use std::sync::Arc;
 use std::time::Duration;
 
-use http::Response;
+use http::{Request, Response};
 use tokio::time::Instant;
 
 use super::classify::ResponseClassifier;
@@ -15,24 +17,33 @@ use super::deadline::Deadline;
 use super::fault::Fault;
 use super::normalize_request::{BoxedRequest, clone_head, clone_request, set_host};
 use crate::balance::PickGuard;
+use crate::catalog::Member;
 use crate::endpoint::{EndpointKey, Outcome};
 use crate::error::{Attempt, Cause, Reason};
-use crate::load;
+use crate::load::{self, Undelivered};
 use crate::net::{
     Bounds, ConnectError, Pool, PooledConnection, Protocol, ReceivedBody, Relay, ReplayBody, RequestBody, Upload,
     UploadStalled,
 };
 
+/// Learns the endpoint of each attempt when it begins.
+pub(super) type AttemptObserver<'a> = &'a (dyn Fn(&Arc<Member>) + Sync);
+
 /// What all attempts of a call share.
 pub(super) struct AttemptSettings<'a, B> {
     pub(super) pool: &'a Pool<EndpointKey, B>,
     pub(super) relay: &'a Relay<'a>,
+    pub(super) observer: Option<AttemptObserver<'a>>,
     pub(super) bounds: Bounds,
     pub(super) classifier: ResponseClassifier,
     /// Whether the application set no `Host`, so that it changes with the endpoint.
     pub(super) sets_host: bool,
     /// Whether the request is idempotent, so that a copy of it is useful.
     pub(super) repeatable: bool,
+    /// Whether a request that the server did not deliver goes to another endpoint, so that a copy of any request is useful.
+    pub(super) follows_undelivered: bool,
+    /// Whether the call has an attempt to spare for a reused connection that breaks.
+    pub(super) may_resend: bool,
     /// Whether the request carries a capacity bound, by which the server may refuse it.
     pub(super) bounded: bool,
     /// How much of a request body is kept to repeat it.
@@ -61,11 +72,16 @@ pub(super) struct AttemptResponse<B> {
     pub(super) refused: bool,
     /// Classifies the end of the response; none when the headers were sufficient.
     pub(super) classifier: Option<ResponseClassifier>,
+    pub(super) resent: Resent,
     pub(super) begun: Instant,
 }
 
+/// The attempt on a reused connection that broke, if the request was sent again. It may have been delivered.
+pub(super) type Resent = Option<Box<Attempt>>;
+
 /// A failed attempt.
 pub(super) struct FailedAttempt<B> {
+    pub(super) resent: Resent,
     pub(super) key: EndpointKey,
     pub(super) attempt: Attempt,
     /// The request, if it may be sent again.
@@ -79,6 +95,8 @@ pub(super) struct Sent<B> {
     pub(super) copy: Option<BoxedRequest<B>>,
     /// The request body, if it is streamed.
     pub(super) upload: Option<Upload<B>>,
+    /// Why the server did not deliver the request, if it says so.
+    pub(super) undelivered: Option<Undelivered>,
 }
 
 /// Why sending failed.
@@ -113,6 +131,13 @@ fn earlier(first: Option<TimeLimit>, second: Option<TimeLimit>) -> Option<TimeLi
     }
 }
 
+/// Takes back a request with a streamed body that its server refused; none when the body was too long to be kept.
+#[cold]
+fn reclaim<B>(head: Option<Box<Request<()>>>, upload: Option<&Upload<B>>) -> Option<BoxedRequest<B>> {
+    let (head, body) = (head?, ReplayBody::reclaim(upload?)?);
+    Some(Box::new(head.map(|()| body)))
+}
+
 impl<B: RequestBody> AttemptSettings<'_, B> {
     /// Sends the request to the picked endpoint.
     pub(super) async fn run(
@@ -121,15 +146,20 @@ impl<B: RequestBody> AttemptSettings<'_, B> {
         request: BoxedRequest<B>,
     ) -> Result<AttemptResponse<B>, Box<FailedAttempt<B>>> {
         let begun = Instant::now();
-        match self.send(&picked, request, begun).await {
-            Ok(sent) => Ok(self.classify(sent, picked, begun)),
+        if let Some(observer) = self.observer {
+            observer(picked.member());
+        }
+        let mut resent = None;
+        match self.send(&picked, request, begun, &mut resent).await {
+            Ok(sent) => Ok(self.classify(sent, picked, begun, resent)),
             Err(Failure { outcome, reason, cause, request }) => {
                 if let Some(outcome) = outcome {
                     picked.record(outcome);
                 }
                 let mut attempt = Attempt::new(picked.endpoint(), reason, cause);
+                let begun = begun + resent.as_ref().map_or(Duration::ZERO, |first| first.took);
                 (attempt.begun, attempt.took) = (begun - self.begun, begun.elapsed());
-                Err(Box::new(FailedAttempt { key: picked.key(), attempt, request }))
+                Err(Box::new(FailedAttempt { resent, key: picked.key(), attempt, request }))
             }
         }
     }
@@ -139,6 +169,7 @@ impl<B: RequestBody> AttemptSettings<'_, B> {
         picked: &PickGuard,
         request: BoxedRequest<B>,
         begun: Instant,
+        resent: &mut Resent,
     ) -> Result<Box<Sent<B>>, Failure<B>> {
         let deadline = self.deadline.map(|deadline| TimeLimit {
             at: deadline.at(),
@@ -165,7 +196,7 @@ impl<B: RequestBody> AttemptSettings<'_, B> {
                 Deadline::write(limit.at.saturating_duration_since(Instant::now()), sent.headers_mut());
             }
             // An HTTP/2 server may refuse any request without having processed it.
-            let refusable = connection.protocol() == Protocol::Http2;
+            let refusable = self.follows_undelivered || connection.protocol() == Protocol::Http2;
             let (short, is_reused) = (connection.encode_short(&sent, self.relay), connection.is_reused());
             let (mut sent, copy) = match short {
                 // A short request is not consumed.
@@ -215,10 +246,12 @@ impl<B: RequestBody> AttemptSettings<'_, B> {
             };
             let error = match result {
                 Ok(Ok(response)) => {
+                    let undelivered = Undelivered::of(response.status(), response.headers());
+                    let copy = copy.or_else(|| undelivered.and_then(|_| reclaim(head, upload.as_ref())));
                     if let Some(upload) = &upload {
                         upload.settle();
                     }
-                    return Ok(Box::new(Sent { response, connection, copy, upload }));
+                    return Ok(Box::new(Sent { response, connection, copy, upload, undelivered }));
                 }
                 Ok(Err(error)) => error,
                 Err(limit) => return Err(self.timed_out(limit, begun, copy, upload.as_ref())),
@@ -238,15 +271,19 @@ impl<B: RequestBody> AttemptSettings<'_, B> {
             let unsent = error.request.is_some() || fault == Fault::Refused;
             let again = match error.request {
                 Some(request) => Some(request),
-                None if fault == Fault::Refused => copy.or_else(|| {
-                    let body = ReplayBody::reclaim(upload.as_ref()?)?;
-                    Some(Box::new(head?.map(|()| body)))
-                }),
+                None if fault == Fault::Refused => copy.or_else(|| reclaim(head, upload.as_ref())),
                 // A copy that was made for a refusal must not be used for a retry.
                 None => copy.filter(|_| self.repeatable && fault != Fault::Response),
             };
             match again {
-                Some(again) if is_reused && !fresh => (request, fresh) = (again, true),
+                Some(again) if is_reused && !fresh && unsent => (request, fresh) = (again, true),
+                // The server may have closed the connection while it was idle, which is not a failure.
+                Some(again) if is_reused && !fresh && self.may_resend => {
+                    let mut attempt = Attempt::new(picked.endpoint(), Reason::Broken, error.cause.into());
+                    (attempt.begun, attempt.took) = (begun - self.begun, begun.elapsed());
+                    *resent = Some(Box::new(attempt));
+                    (request, fresh) = (again, true);
+                }
                 request => {
                     let reason = if unsent { Reason::Connect } else { Reason::Broken };
                     let outcome = fault.is_of_endpoint().then_some(Outcome::Failed);
@@ -307,17 +344,23 @@ impl<B: RequestBody> AttemptSettings<'_, B> {
     }
 
     /// Records what the response headers say about the endpoint.
-    fn classify(self, mut sent: Box<Sent<B>>, mut picked: PickGuard, begun: Instant) -> AttemptResponse<B> {
+    fn classify(
+        self,
+        mut sent: Box<Sent<B>>,
+        mut picked: PickGuard,
+        begun: Instant,
+        resent: Resent,
+    ) -> AttemptResponse<B> {
         if self.bounded && load::is_refusal(&sent.response) {
-            return AttemptResponse { sent, picked, refused: true, classifier: None, begun };
+            return AttemptResponse { sent, picked, refused: true, classifier: None, resent, begun };
         }
-        let outcome = self.classifier.head(&sent.response);
+        let outcome = sent.undelivered.map(Undelivered::outcome).or_else(|| self.classifier.head(&sent.response));
         match outcome {
             Some(outcome) => picked.record(outcome),
             None => picked.answered(),
         }
         let classifier = outcome.is_none().then_some(ResponseClassifier::Grpc);
-        sent.copy.take_if(|_| !self.repeatable);
-        AttemptResponse { sent, picked, refused: false, classifier, begun }
+        sent.copy.take_if(|_| !self.repeatable && sent.undelivered.is_none());
+        AttemptResponse { sent, picked, refused: false, classifier, resent, begun }
     }
 }

@@ -55,8 +55,7 @@ impl<'a> AttemptLog<'a> {
         }
     }
 
-    /// Makes attempts that could not connect count only towards the budget and the maximum for all calls. For requests,
-    /// of which such an attempt sent nothing.
+    /// Makes attempts that were not delivered count only towards the budget and the maximum for all calls.
     pub(crate) fn for_requests(mut self) -> Self {
         self.counts_unsent = false;
         self
@@ -103,6 +102,24 @@ impl<'a> AttemptLog<'a> {
         let attempt = Attempt::new(picked.endpoint(), reason, cause);
         telemetry::attempt_failed(self.balancer, &attempt);
         self.record(picked.key(), attempt);
+    }
+
+    /// Counts an attempt that its server did not deliver, like a refused connection. The caller records the outcome.
+    #[cfg(any(feature = "reqwest", feature = "tower"))]
+    #[cold]
+    pub(crate) fn record_undelivered(&mut self, picked: &PickGuard, undelivered: crate::load::Undelivered) {
+        self.count += 1;
+        self.unsent += 1;
+        let attempt = Attempt::new(picked.endpoint(), Reason::Connect, undelivered.to_string().into());
+        telemetry::attempt_failed(self.balancer, &attempt);
+        self.record(picked.key(), attempt);
+    }
+
+    /// Counts an attempt whose request was sent again to the same endpoint.
+    #[cold]
+    pub(super) fn record_resent(&mut self, attempt: Attempt) {
+        self.count += 1;
+        self.failed.push(attempt);
     }
 
     /// Records a failed attempt. Its endpoint is not picked again.

@@ -1,8 +1,8 @@
 //! A server-side layer that sheds load: it refuses requests above the adaptive limit with 503 and `Retry-After`.
 //!
 //! A request holds its permit until its handler has responded, and the latency adjusts the limit. Refused requests cost
-//! almost nothing, so accepted ones still finish in time. Put `tower::FlightLayer` inside this layer. Works with any
-//! server of tower services.
+//! almost nothing, so accepted ones still finish in time. They are marked as [`Undelivered`], so that callers try
+//! another instance. Put `tower::FlightLayer` inside this layer. Works with any server of tower services.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -15,6 +15,7 @@ use tower_service::Service;
 
 use super::limit::LimitSettings;
 use super::limiter::Limiter;
+use crate::load::Undelivered;
 
 /// Wraps services in [`LoadShed`]. All services of one layer share its limit.
 #[derive(Debug, Clone)]
@@ -70,6 +71,7 @@ where
                 let mut refused = Response::new(B::default());
                 *refused.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
                 refused.headers_mut().insert(RETRY_AFTER, HeaderValue::from_static("1"));
+                Undelivered::Overloaded.mark(&mut refused);
                 Ok(refused)
             });
         };
@@ -123,6 +125,8 @@ mod tests {
         let statuses: Vec<u16> = responses.iter().map(|response| response.status().as_u16()).collect();
         assert_eq!(statuses, [200, 200, 200, 503, 503]);
         assert_eq!(responses[4].headers()[RETRY_AFTER], "1");
+        let marks = [0, 4].map(|at| Undelivered::of(responses[at].status(), responses[at].headers()));
+        assert_eq!(marks, [None, Some(Undelivered::Overloaded)]);
         assert_eq!((layer.limiter().in_flight(), layer.limiter().refused()), (0, 2));
         assert_eq!(service.call(Request::new(())).await.unwrap().status(), StatusCode::OK);
     }

@@ -61,4 +61,5 @@ pub use crate::deprecated::call::*;
 #[doc(hidden)]
 pub use self::resolved_rules::{ResolvedRules, WatchService};
 pub use crate::error::{Attempt, CallError, Reason};
+pub use crate::load::Undelivered;
 pub use crate::retry::{ATTEMPT, ATTEMPTS_MAX, Advice, RetryBudget, RetryPolicy, UNDELIVERED};

@@ -6,7 +6,7 @@ use http::{HeaderValue, Request};
 use http_body::Body as _;
 use tokio::time::Instant;
 
-use super::attempt::AttemptSettings;
+use super::attempt::{AttemptObserver, AttemptSettings};
 use super::attempt_log::AttemptLog;
 use super::capacity_refusals::CapacityRefusals;
 use super::deadline::{Deadline, PropagatedContext};
@@ -25,6 +25,7 @@ pub(super) struct PendingCall<'a, B> {
     /// The hash for consistent hashing.
     pub(super) hash: Option<u64>,
     pub(super) relay: &'a Relay<'a>,
+    pub(super) observer: Option<AttemptObserver<'a>>,
     pub(super) begun: Instant,
     pub(super) budget: &'a RetryBudget,
     pub(super) stats: &'a CallStats,
@@ -79,10 +80,13 @@ impl<'a, B: RequestBody> PendingCall<'a, B> {
         let settings = AttemptSettings {
             pool: &target.upstream.pool,
             relay: self.relay,
+            observer: self.observer,
             bounds: target.bounds(),
             classifier: target.classifier,
             sets_host,
             repeatable: !is_retry && target.retry.repeats(request.method()),
+            follows_undelivered: target.retry.on_connect && target.retry.attempts() > 1,
+            may_resend: false,
             bounded: false,
             body_max: target.retry.body_max,
             response_timeout: target.response_timeout,

@@ -1,10 +1,10 @@
 //! The retry loop: one call from its first attempt to its response or error.
 //!
 //! Another attempt goes to another endpoint, up to a maximum number and within the retry budget. It is allowed for a
-//! request of which no byte was sent, regardless of its method, and for an idempotent one when
+//! request that was not delivered, regardless of its method, and for an idempotent one when
 //! [`crate::call::RetryPolicy`] says so. An endpoint is tried a second time only when all have been tried, and then
-//! after a wait. Until then an attempt that could not connect counts only towards the budget and the maximum for all
-//! calls. A request that is itself a retry of its caller is repeated only while nothing was sent. A server that refuses
+//! after a wait. Until then an attempt that was not delivered counts only towards the budget and the maximum for all
+//! calls. A request that is itself a retry of its caller is repeated only while it is undelivered. A server that refuses
 //! a request because of its capacity bound does not count as an attempt (`capacity_refusals`). What happens before the
 //! first attempt is in `preparation`, a single attempt in `attempt`.
 
@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::header::EXPECT;
-use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode};
+use http::{HeaderValue, Request, Response, StatusCode};
 use http_body::Body;
 
 use super::attempt::{AttemptResponse, AttemptSettings, FailedAttempt, Sent};
@@ -29,8 +29,8 @@ use super::upstream::CallTarget;
 use crate::balance::PickGuard;
 use crate::catalog::Member;
 use crate::error::{Attempt, CallError, Cause, Reason};
-use crate::load::{self, BOUND_HEADER, LOAD_HEADER};
-use crate::net::{ReplayBody, RequestBody, has_header};
+use crate::load::{self, BOUND_HEADER, LOAD_HEADER, Undelivered};
+use crate::net::{ReceivedBody, ReplayBody, RequestBody, has_header};
 use crate::retry::{ATTEMPT, Advice};
 
 /// If a server asks for a longer pause, its response is returned instead of a retry.
@@ -188,11 +188,21 @@ impl<B: RequestBody> RetryLoop<'_, B> {
         self.settings.bounded = self.send_bound(&picked, &mut request);
         let hedges = self.target.upstream.hedges.as_ref().filter(|_| self.settings.repeatable);
         let hedge = hedges.and_then(|hedges| Some((hedges.wait()?, clone_request(&request)?)));
-        let result = match hedge {
+        // A hedge takes the attempt that a second send would need.
+        self.settings.may_resend = hedge.is_none() && self.log.allows_another();
+        let mut result = match hedge {
             None => self.settings.run(picked, request).await,
             // Boxed, to keep the future of other calls small.
             Some((wait, copy)) => Box::pin(self.attempt_hedged(picked, request, wait, copy)).await,
         };
+        let resent = match &mut result {
+            Ok(response) => response.resent.take(),
+            Err(failed) => failed.resent.take(),
+        };
+        if let Some(attempt) = resent {
+            self.log.record_resent(*attempt);
+            self.forget_refusal();
+        }
         match result {
             Ok(response) if response.refused => {
                 self.request = self.refused(response);
@@ -252,6 +262,9 @@ impl<B: RequestBody> RetryLoop<'_, B> {
             (Ok(response), Ok(other)) => {
                 if response.refused {
                     drop(self.refused(response));
+                } else if response.sent.undelivered.is_some() {
+                    self.log.tried.push(response.picked.key());
+                    self.log.unsent += 1;
                 }
                 Ok(other)
             }
@@ -276,27 +289,48 @@ impl<B: RequestBody> RetryLoop<'_, B> {
                 true
             }
             None => {
-                take_header(request.headers_mut(), &BOUND_HEADER);
+                if has_header(request.headers(), &BOUND_HEADER) {
+                    request.headers_mut().remove(&BOUND_HEADER);
+                }
                 false
             }
         }
     }
 
-    /// Returns whether a response allows a retry, and another attempt is allowed.
+    /// Returns whether a response allows a retry. For a request that may have been delivered, another attempt must be
+    /// allowed as well.
     fn allows_retry(&self, response: &AttemptResponse<B>) -> bool {
-        response.sent.copy.is_some()
-            && self.log.allows_another()
-            && self
-                .target
-                .retry
-                .follows_answer(response.sent.response.status().as_u16(), response.sent.response.headers())
+        let sent = &response.sent;
+        sent.copy.is_some()
+            && (sent.undelivered.is_some() && self.settings.follows_undelivered
+                || self.log.allows_another() && self.follows_response(&sent.response))
+    }
+
+    /// Returns whether the policy repeats the request after a response, even if the request was delivered.
+    fn follows_response(&self, response: &Response<ReceivedBody>) -> bool {
+        let (retry, headers) = (self.target.retry, response.headers());
+        self.settings.repeatable
+            && (retry.follows_answer(response.status().as_u16(), headers)
+                || retry.on_broken && load::is_broken(headers))
     }
 
     /// Records a response that allows a retry, and keeps it.
+    #[cold]
     fn keep_response(&mut self, mut response: AttemptResponse<B>) {
-        self.advice = Advice::of(response.sent.response.headers());
-        let cause = format!("status {}", response.sent.response.status().as_u16());
-        let mut attempt = Attempt::new(response.picked.endpoint(), Reason::Status, cause.into());
+        let Sent { response: received, undelivered, .. } = &*response.sent;
+        self.advice = Advice::of(received.headers());
+        let reason = match undelivered {
+            Some(Undelivered::Unreachable) => Reason::Connect,
+            // A second round over servers that shed load would add to their load.
+            Some(_) if !self.follows_response(received) => Reason::Overloaded,
+            _ => Reason::Status,
+        };
+        let cause = undelivered.map_or_else(|| format!("status {}", received.status().as_u16()), |why| why.to_string());
+        let mut attempt = Attempt::new(response.picked.endpoint(), reason, cause.into());
+        if undelivered.is_some() {
+            self.log.unsent += 1;
+            telemetry::attempt_failed(self.target.balancer, &attempt);
+        }
         (attempt.begun, attempt.took) = (response.begun - self.settings.begun, response.begun.elapsed());
         self.log.record(response.picked.key(), attempt);
         self.request = response.sent.copy.take();
@@ -341,16 +375,24 @@ impl<B: RequestBody> RetryLoop<'_, B> {
         {
             permit.done(true);
         }
+        if !reason.is_unsent() {
+            self.forget_refusal();
+        }
         telemetry::attempt_failed(self.target.balancer, &failed.attempt);
         self.log.record(failed.key, failed.attempt);
         self.request = failed.request.filter(|_| self.passed_over || self.target.retry.follows(reason));
+    }
+
+    /// Drops a kept response that calls the request undelivered, because a later attempt may have delivered it.
+    fn forget_refusal(&mut self) {
+        self.last_response.take_if(|response| response.sent.undelivered.is_some());
     }
 
     /// Returns the response to the application. Its body holds the connection, the endpoint and the permit.
     fn respond(&mut self, received: AttemptResponse<B>) -> Response<ResponseBody<B>> {
         let AttemptResponse { sent, picked, classifier, begun, .. } = received;
         let Sent { mut response, connection, upload, .. } = *sent;
-        if let Some(load) = take_header(response.headers_mut(), &LOAD_HEADER).as_ref().and_then(load::read) {
+        if let Some(load) = load::end_hop(&mut response) {
             self.target.balancer.note_load(&picked, load);
         }
         if let Some(hedges) = &self.target.upstream.hedges {
@@ -365,11 +407,6 @@ impl<B: RequestBody> RetryLoop<'_, B> {
         let connection = (!upgraded).then_some(connection);
         response.map(|incoming| ResponseBody::new(incoming, connection, picked, classifier, permit, upload))
     }
-}
-
-/// Removes a header that most messages do not have.
-fn take_header(headers: &mut HeaderMap, name: &HeaderName) -> Option<HeaderValue> {
-    if has_header(headers, name) { headers.remove(name) } else { None }
 }
 
 /// Waits before an attempt. Returns false without waiting if the deadline or [`PAUSE_MAX`] forbids it.

@@ -16,6 +16,7 @@ use http::{HeaderName, Request, Response};
 use parking_lot::RwLock;
 use tokio::time::Instant;
 
+use super::attempt::AttemptObserver;
 use super::attempt_log::AttemptLog;
 use super::limiter::Limiter;
 use super::normalize_request::BoxedRequest;
@@ -210,7 +211,7 @@ impl<B: RequestBody> HttpService<B> {
         request: Request<B>,
         hash: Option<u64>,
     ) -> impl Future<Output = Result<Response<ResponseBody<B>>, Box<CallError>>> {
-        self.send_boxed(boxed(request), hash, &Relay::NONE)
+        self.send_boxed(boxed(request), hash, &Relay::NONE, None)
     }
 
     /// Sends a request as [`Self::send_hashed`], for a proxy.
@@ -221,7 +222,19 @@ impl<B: RequestBody> HttpService<B> {
         hash: Option<u64>,
         relay: &Relay<'_>,
     ) -> impl Future<Output = Result<Response<ResponseBody<B>>, Box<CallError>>> {
-        self.send_boxed(boxed(request), hash, relay)
+        self.send_boxed(boxed(request), hash, relay, None)
+    }
+
+    /// Sends a request as [`Self::relay`], and reports the endpoint of each attempt when it begins.
+    #[doc(hidden)]
+    pub fn relay_observed(
+        &self,
+        request: Request<B>,
+        hash: Option<u64>,
+        relay: &Relay<'_>,
+        observer: AttemptObserver<'_>,
+    ) -> impl Future<Output = Result<Response<ResponseBody<B>>, Box<CallError>>> {
+        self.send_boxed(boxed(request), hash, relay, Some(observer))
     }
 
     async fn send_boxed(
@@ -229,6 +242,7 @@ impl<B: RequestBody> HttpService<B> {
         request: BoxedRequest<B>,
         hash: Option<u64>,
         relay: &Relay<'_>,
+        observer: Option<AttemptObserver<'_>>,
     ) -> Result<Response<ResponseBody<B>>, Box<CallError>> {
         let shared = &*self.shared;
         shared.stats.begin();
@@ -237,7 +251,7 @@ impl<B: RequestBody> HttpService<B> {
         }
         let (budget, stats) = (&*shared.budget, &*shared.stats);
         let begun = Instant::now();
-        let call = PendingCall { request, hash, relay, begun, budget, stats };
+        let call = PendingCall { request, hash, relay, observer, begun, budget, stats };
         let result = match shared.rules.as_ref().and_then(|rules| rules.resolved()) {
             None => {
                 let target = shared.default_target();

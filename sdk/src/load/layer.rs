@@ -14,7 +14,7 @@ use tower_layer::Layer;
 use tower_service::Service;
 
 use super::bound::{BOUND_HEADER, read_bound};
-use super::header::{LOAD_HEADER, write};
+use super::delivery::{Undelivered, report};
 use super::reporter::{LoadReporter, Serving};
 use crate::endpoint::Load;
 
@@ -93,7 +93,7 @@ where
             let load = reporter.load();
             // This request will have ended when the caller reads the header.
             let load = Load { in_flight: load.in_flight.saturating_sub(1), ..load };
-            response.headers_mut().insert(LOAD_HEADER, write(load));
+            report(&mut response, load);
             Ok(response.map(|inner| ReportedBody { inner: Some(inner), _serving: Some(serving) }))
         })
     }
@@ -103,7 +103,8 @@ where
 fn refusal<R>(load: Load, bound: u32) -> Response<ReportedBody<R>> {
     let mut response = Response::new(ReportedBody { inner: None, _serving: None });
     *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
-    response.headers_mut().insert(LOAD_HEADER, write(load));
+    Undelivered::Overloaded.mark(&mut response);
+    report(&mut response, load);
     response.headers_mut().insert(BOUND_HEADER, HeaderValue::from(bound));
     response
 }
@@ -147,7 +148,7 @@ mod tests {
     use http::StatusCode;
     use http_body_util::{BodyExt, Full};
 
-    use super::super::header::read;
+    use super::super::header::{LOAD_HEADER, read};
     use super::*;
 
     /// Answers with the status that the path names.
@@ -198,6 +199,7 @@ mod tests {
         assert!(super::super::is_refusal(&refused) && !super::super::is_refusal(&second));
         assert_eq!(read(&refused.headers()[&LOAD_HEADER]).unwrap().in_flight, 2);
         assert_eq!(refused.headers()[&BOUND_HEADER], "2");
+        assert_eq!(Undelivered::of(refused.status(), refused.headers()), Some(Undelivered::Overloaded));
         assert!(refused.body().is_end_stream() && refused.body().size_hint().exact() == Some(0));
         drop(refused);
         assert_eq!(reporter.load().in_flight, 2, "a refused request does not count");

@@ -5,10 +5,11 @@
 //! advertise in their metadata (`callboard-probe`). A `prober` probes the endpoints of one service as often as its
 //! calls need it, and feeds the replies to the pool from which [`crate::balance::Policy::Prequal`] chooses. A caller
 //! with a bounded policy ([`crate::balance::Policy::bounded`]) sends the bound with its request (`callboard-bound`),
-//! and the server's layer refuses requests beyond it. Formats and schedules are pure; only `responder` and `prober` use
-//! sockets.
+//! and the server's layer refuses requests beyond it. `delivery` marks the requests that a server has refused. Formats and
+//! schedules are pure; only `responder` and `prober` use sockets.
 
 mod bound;
+mod delivery;
 mod header;
 mod layer;
 mod packet;
@@ -18,6 +19,8 @@ mod responder;
 mod samples;
 mod schedule;
 
+pub use delivery::Undelivered;
+pub(crate) use delivery::{end_hop, is_broken};
 pub use layer::{ReportLoad, ReportLoadLayer, ReportedBody};
 pub use reporter::{LoadReporter, Serving};
 
@@ -25,6 +28,7 @@ pub use reporter::{LoadReporter, Serving};
 #[doc(hidden)]
 pub use self::{
     bound::{BOUND_HEADER, admits, is_refusal, read_bound},
+    delivery::{mark_broken, report},
     header::{LOAD_HEADER, read, write},
     packet::{PACKET_LEN, Packet},
     prober::{Prober, ProberSettings},

@@ -44,6 +44,13 @@ impl<D: Buf> Buf for Chunk<D> {
     }
 }
 
+impl From<Chunk<Bytes>> for Bytes {
+    fn from(chunk: Chunk<Bytes>) -> Self {
+        let (Chunk::Kept(bytes) | Chunk::Own(bytes)) = chunk;
+        bytes
+    }
+}
+
 /// Returns the size of the frames that were read ahead together with the rest of the body.
 pub(super) fn size_hint<B: Body>(ahead: &VecDeque<Frame<Bytes>>, body: &B) -> SizeHint {
     let rest = body.size_hint();

@@ -37,7 +37,7 @@ fn is_decoded(name: &[u8]) -> bool {
 }
 
 impl EncodedResponse {
-    /// Reads bytes that are exactly one short response with a date.
+    /// Reads bytes that are exactly one short response with a date, and without a gRPC status.
     pub(super) fn parse(bytes: &[u8]) -> Option<Response<Self>> {
         let (mut parsed, mut lines) = (httparse::Response::new(&mut []), [MaybeUninit::uninit(); HEADERS_MAX]);
         let head = httparse::ParserConfig::default().parse_response_with_uninit_headers(&mut parsed, bytes, &mut lines);
@@ -57,6 +57,10 @@ impl EncodedResponse {
             let (name, start) = (header.name.as_bytes(), header.name.as_ptr().addr() - bytes.as_ptr().addr());
             framing.note(name, header.value).filter(|()| ends_line(start))?;
             if is_decoded(name) || is_name(name, b"connection") {
+                // Such a response is classified by its content type as well.
+                if is_name(name, b"grpc-status") {
+                    return None;
+                }
                 message.drain(start..end);
                 has_decoded |= is_decoded(name);
             } else {

@@ -1,16 +1,17 @@
 //! A streamed request body while it is being sent.
 //!
 //! Two sides share it: the connection reads the frames, and the call learns from it who is at fault when no response
-//! arrives. Its first frames can be kept, because an HTTP/2 server may refuse a request after it received a part of the
-//! body, and such a request is safe to repeat (RFC 9113 sections 6.8 and 8.7). Made by [`super::ReplayBody::share`].
+//! arrives. Its first frames can be kept, because a server may refuse a request after it received a part of the body,
+//! and such a request is safe to repeat. Made by [`super::ReplayBody::share`].
 
 use std::collections::VecDeque;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
+use http::HeaderMap;
 use http_body::{Body, Frame, SizeHint};
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -44,7 +45,9 @@ struct State<B> {
     ahead: VecDeque<Frame<Bytes>>,
     /// None when nothing will read it any more.
     body: Option<B>,
-    kept: VecDeque<Frame<Bytes>>,
+    /// A copy of what was sent. The frames themselves could each hold on to a whole read buffer.
+    kept: Vec<u8>,
+    kept_trailers: Option<Box<HeaderMap>>,
     /// How many further bytes are kept; none when the body is too long to be repeated.
     room: Option<usize>,
     step: Step,
@@ -53,6 +56,11 @@ struct State<B> {
     released: bool,
     /// Whether the request will not be repeated.
     settled: bool,
+    /// Whether the call has taken the body back and still holds its side. The connection waits meanwhile: a body that
+    /// ends early would break the response that refused it.
+    reclaimed: bool,
+    /// The task of the connection, once it has waited.
+    waker: Option<Waker>,
 }
 
 /// What the last read of the body found.
@@ -72,12 +80,15 @@ impl<B> SendingBody<B> {
         Self(Arc::new(Mutex::new(State {
             ahead,
             body: Some(body),
-            kept: VecDeque::new(),
+            kept: Vec::new(),
+            kept_trailers: None,
             room: Some(keep_max).filter(|max| *max > 0),
             step: Step::Moving,
             moved_at: None,
             released: false,
             settled: false,
+            reclaimed: false,
+            waker: None,
         })))
     }
 
@@ -95,8 +106,14 @@ impl<B: Body + Unpin> SendingBody<B> {
             state.keep(&frame);
             return Poll::Ready(Some(Ok(frame.map_data(Chunk::Kept))));
         }
-        let Some(body) = &mut state.body else { return Poll::Ready(None) };
-        let polled = Pin::new(body).poll_frame(cx);
+        let polled = match &mut state.body {
+            Some(body) => Pin::new(body).poll_frame(cx),
+            None if state.reclaimed => Poll::Pending,
+            None => return Poll::Ready(None),
+        };
+        if polled.is_pending() && !state.waker.as_ref().is_some_and(|waker| waker.will_wake(cx.waker())) {
+            state.waker = Some(cx.waker().clone());
+        }
         state.step = match &polled {
             Poll::Pending => Step::Waiting,
             Poll::Ready(None) => Step::Ended,
@@ -119,7 +136,7 @@ impl<B: Body + Unpin> SendingBody<B> {
 
     pub(super) fn is_end_stream(&self) -> bool {
         let state = self.0.lock();
-        state.ahead.is_empty() && state.body.as_ref().is_none_or(Body::is_end_stream)
+        state.ahead.is_empty() && state.body.as_ref().map_or(!state.reclaimed, Body::is_end_stream)
     }
 
     pub(super) fn size_hint(&self) -> SizeHint {
@@ -144,11 +161,11 @@ impl<B> State<B> {
         let length = frame.data_ref().map_or(0, Bytes::len);
         self.room = room.checked_sub(length);
         if self.room.is_none() {
-            self.kept.clear();
+            self.kept = Vec::new();
         } else if let Some(data) = frame.data_ref() {
-            self.kept.push_back(Frame::data(data.clone()));
+            self.kept.extend_from_slice(data);
         } else if let Some(trailers) = frame.trailers_ref() {
-            self.kept.push_back(Frame::trailers(trailers.clone()));
+            self.kept_trailers = Some(Box::new(trailers.clone()));
         }
     }
 }
@@ -174,20 +191,34 @@ impl<B> Upload<B> {
         let mut state = self.0.lock();
         state.settled = true;
         state.room = None;
-        state.kept.clear();
+        (state.kept, state.kept_trailers) = (Vec::new(), None);
         let unneeded = if state.released { state.body.take() } else { None };
         drop(state);
         drop(unneeded);
     }
 
-    /// Returns the whole body to send it again; none when it was too long to be kept.
+    /// Returns the whole body to send it again; none when it was too long to be kept, or has failed.
     pub(super) fn reclaim(&self) -> Option<Reclaimed<B>> {
         let mut state = self.0.lock();
-        state.room?;
-        let mut frames = std::mem::take(&mut state.kept);
+        state.room.filter(|_| state.step != Step::Failed)?;
+        let data = Some(Bytes::from(std::mem::take(&mut state.kept))).filter(|data| !data.is_empty());
+        let trailers = state.kept_trailers.take().map(|trailers| Frame::trailers(*trailers));
+        let mut frames: VecDeque<_> = data.map(Frame::data).into_iter().chain(trailers).collect();
         frames.append(&mut state.ahead);
         let body = state.body.take()?;
+        state.reclaimed = true;
         Some(Reclaimed { frames, rest: (state.step != Step::Ended).then_some(body) })
+    }
+}
+
+impl<B> Drop for Upload<B> {
+    fn drop(&mut self) {
+        let mut state = self.0.lock();
+        let waiting = if std::mem::take(&mut state.reclaimed) { state.waker.take() } else { None };
+        drop(state);
+        if let Some(connection) = waiting {
+            connection.wake();
+        }
     }
 }
 
@@ -226,6 +257,19 @@ mod tests {
         let upload = again.share(2).unwrap();
         assert_eq!(read(again).await, "abc");
         assert!(upload.reclaim().is_none(), "longer than what is kept");
+    }
+
+    #[tokio::test]
+    async fn the_connection_of_a_reclaimed_body_waits_until_the_call_lets_go() {
+        let mut body = ReplayBody::new(Frames(["a", "b"].into()));
+        let upload = body.share(9).unwrap();
+        body.frame().await.unwrap().unwrap();
+        let again = ReplayBody::reclaim(&upload).unwrap();
+        let connection = tokio::spawn(read(body));
+        tokio::task::yield_now().await;
+        assert!(!connection.is_finished());
+        drop(upload);
+        assert_eq!((connection.await.unwrap(), read(again).await), ("".into(), "ab".into()));
     }
 
     #[tokio::test]

@@ -1,8 +1,8 @@
 //! The middleware: picks an endpoint for each request, and tries another one where that is safe.
 //!
-//! As with [`crate::tower::HttpService`], these requests are retried: any request that found no connection, and an
-//! idempotent one without a body whose connection broke. A request with a streamed body, a timeout, and a failure after
-//! the response headers are not retried.
+//! As with [`crate::tower::HttpService`], these requests are retried: any request that found no connection or that
+//! its server did not deliver, and an idempotent one without a body whose connection broke. A request of which more than
+//! [`RetryPolicy::body_max`] was streamed, a timeout, and a failure after the response headers are not retried.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -20,6 +20,8 @@ use crate::call::{AttemptLog, HashKey, ResolvedRules, RetryPolicy};
 use crate::directory::Directory;
 use crate::endpoint::{Endpoint, Outcome};
 use crate::error::{Cause, Reason};
+use crate::load::{self, Undelivered};
+use crate::net::{ReplayBody, Upload};
 use crate::retry::RetryBudget;
 use crate::route::{CallView, Chosen, SourceAddress};
 use crate::tower::HeldBody;
@@ -95,7 +97,8 @@ impl Balance {
         let attempts_max = retry.map_or(self.shared.attempts_max, RetryPolicy::attempts);
         let ask = hash.map_or_else(PickRequest::any, PickRequest::hash);
         let mut log = AttemptLog::new(balancer, &self.shared.budget, &ask, attempts_max).for_requests();
-        let (mut left, mut last_response) = (Some(request), None);
+        let body_max = retry.map_or_else(|| RetryPolicy::default().body_max, |retry| retry.body_max);
+        let (mut left, mut last_response, mut refusal) = (Some(request), None, None);
         while let Some(mut request) = left.take() {
             let Some(picked) = log.next() else { break };
             if let Err(cause) = set_endpoint(request.url_mut(), picked.endpoint()) {
@@ -106,7 +109,7 @@ impl Balance {
             }
             let any_method = retry.is_some_and(|retry| retry.any_method);
             let repeatable = request.body().is_none() && (any_method || request.method().is_idempotent());
-            let copy = request.try_clone();
+            let mut copy = RequestCopy::of(&mut request, body_max);
             let sending = next.clone().run(request, extensions);
             let result = match timeout {
                 Some(at) => tokio::time::timeout_at(at, sending).await,
@@ -114,15 +117,24 @@ impl Balance {
             };
             let error = match result {
                 Ok(Ok(response)) => {
-                    let again = retry.is_some_and(|retry| {
-                        repeatable && retry.follows_answer(response.status().as_u16(), response.headers())
-                    });
-                    if !again {
+                    let (status, headers) = (response.status(), response.headers());
+                    // After a redirect, the refusal concerns another request.
+                    let is_direct = copy.head.as_ref().is_some_and(|sent| is_same_target(sent.url(), response.url()));
+                    if let Some(undelivered) = Undelivered::of(status, headers).filter(|_| is_direct) {
+                        log.record_undelivered(&picked, undelivered);
+                        picked.finish(undelivered.outcome());
+                        left = copy.take();
+                        refusal = Some((response, copy));
+                        continue;
+                    }
+                    let follows = retry.is_some_and(|retry| retry.follows_answer(status.as_u16(), headers));
+                    let is_broken = retry.is_none_or(|retry| retry.on_broken) && load::is_broken(headers);
+                    if !(repeatable && (follows || is_broken)) {
                         return Ok(attach_guard(response, picked, routed.as_ref()));
                     }
                     let cause = format!("status {}", response.status().as_u16());
                     log.record_failure(picked, Outcome::Failed, Reason::Status, cause.into());
-                    (left, last_response) = (copy, Some(response));
+                    (left, last_response, refusal) = (copy.take(), Some(response), None);
                     continue;
                 }
                 Ok(Err(Error::Reqwest(error))) if !(error.is_builder() || error.is_redirect()) => error,
@@ -131,6 +143,7 @@ impl Balance {
                 Err(_) => {
                     let cause = "no response before the timeout of the route";
                     log.record_failure(picked, Outcome::Failed, Reason::Deadline, cause.into());
+                    refusal = None;
                     break;
                 }
             };
@@ -140,14 +153,54 @@ impl Balance {
                 () => (Outcome::Failed, Reason::Broken),
             };
             let again = reason == Reason::Connect || reason == Reason::Broken && repeatable;
-            left = copy.filter(|_| again);
+            left = copy.take().filter(|_| again);
+            // The request may have been delivered since.
+            refusal.take_if(|_| reason != Reason::Connect);
             // The attempt names the endpoint, and a URL may contain secrets.
             log.record_failure(picked, outcome, reason, error.without_url().into());
         }
-        match last_response {
+        match refusal.map(|(response, _)| response).or(last_response) {
             // No further attempt was better.
-            Some(response) => Ok(response),
+            Some(response) => Ok(Response::from(for_caller(response, routed.as_ref()))),
             None => Err(Error::middleware(crate::Error::from(log.take_error()))),
+        }
+    }
+}
+
+/// What is needed to send a request again.
+struct RequestCopy {
+    /// The request, without its body if that is streamed.
+    head: Option<Request>,
+    /// The streamed body. The connection that sends it ends the request when this is dropped.
+    upload: Option<Upload<Body>>,
+}
+
+impl RequestCopy {
+    /// Copies a request, and has up to `body_max` bytes of a streamed body kept while it is sent.
+    fn of(request: &mut Request, body_max: usize) -> Self {
+        let Some(stream) = request.body_mut().take_if(|body| body.as_bytes().is_none()) else {
+            return Self { head: request.try_clone(), upload: None };
+        };
+        let (head, mut body) = (request.try_clone(), ReplayBody::new(stream));
+        let upload = body.share(body_max);
+        *request.body_mut() = Some(Body::wrap(body));
+        Self { head, upload }
+    }
+
+    /// Takes the request; none when its body was too long to be kept.
+    fn take(&mut self) -> Option<Request> {
+        let mut request = self.head.take()?;
+        if let Some(upload) = &self.upload {
+            *request.body_mut() = Some(Body::wrap(ReplayBody::reclaim(upload)?));
+        }
+        Some(request)
+    }
+}
+
+impl Drop for RequestCopy {
+    fn drop(&mut self) {
+        if let Some(upload) = &self.upload {
+            upload.settle();
         }
     }
 }
@@ -215,16 +268,27 @@ fn set_endpoint(url: &mut Url, endpoint: &Endpoint) -> std::result::Result<(), C
     url.set_port(Some(endpoint.port())).map_err(|()| "the URL cannot have a port".into())
 }
 
-/// Records the outcome, and attaches the guard to the body.
-fn attach_guard(response: Response, picked: PickGuard, routed: Option<&Routed<'_>>) -> Response {
+/// Returns whether two URLs name the same resource, regardless of credentials and fragment.
+fn is_same_target(one: &Url, other: &Url) -> bool {
+    (one.host(), one.port(), one.path(), one.query()) == (other.host(), other.port(), other.path(), other.query())
+}
+
+/// Removes the headers of one hop from a response, and changes it as the rules say.
+fn for_caller(response: Response, routed: Option<&Routed<'_>>) -> http::Response<Body> {
     let url = response.url().clone();
-    let (mut head, body) = http::Response::<Body>::from(response).into_parts();
+    let mut response = http::Response::<Body>::from(response);
     // reqwest keeps the URL in an extension that only this builder can write.
     if let Ok(marked) = http::Response::builder().url(url).body(()) {
-        head.extensions.extend(marked.into_parts().0.extensions);
+        response.extensions_mut().extend(marked.into_parts().0.extensions);
     }
+    load::end_hop(&mut response);
     if let Some(routed) = routed {
-        routed.chosen.change_response(&mut head.headers);
+        routed.chosen.change_response(response.headers_mut());
     }
-    Response::from(HeldBody::classify(http::Response::from_parts(head, body), picked).map(Body::wrap))
+    response
+}
+
+/// Records the outcome, and attaches the guard to the body.
+fn attach_guard(response: Response, picked: PickGuard, routed: Option<&Routed<'_>>) -> Response {
+    Response::from(HeldBody::classify(for_caller(response, routed), picked).map(Body::wrap))
 }

@@ -18,7 +18,7 @@ use crate::error::Reason;
 pub const ATTEMPT: &str = "callboard-attempt";
 /// The response header by which a server says that it refused the request before its application saw any of it. The
 /// caller then sends the request to another endpoint, whatever its method. It concerns one hop: the SDK removes it from
-/// the responses that it returns.
+/// the responses that it returns. [`crate::call::Undelivered`] writes and reads it.
 pub const UNDELIVERED: &str = "callboard-undelivered";
 /// How a gRPC server says when to retry. Negative or malformed means never (gRPC proposal A6).
 const PUSHBACK: &str = "grpc-retry-pushback-ms";
@@ -27,14 +27,15 @@ pub const ATTEMPTS_MAX: usize = 8;
 
 /// What is retried.
 ///
-/// A request of which no byte was sent may always go to another endpoint. Any other request is retried only if it is
-/// idempotent, by its method or by [`Self::any_method`], and its body is small enough to be buffered.
+/// A request that was not delivered may always go to another endpoint: no byte of it was sent, or the server refused it
+/// with [`UNDELIVERED`]. Any other request is retried only if it is idempotent, by its method or by
+/// [`Self::any_method`], and its body is small enough to be buffered.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RetryPolicy {
-    /// Maximum number of attempts, 1 to 8. Above 1, an attempt that could not connect does not count while there is an
-    /// endpoint that was not tried, because nothing was sent. With those there are 8 attempts at most.
+    /// Maximum number of attempts, 1 to 8: no request reaches applications more often. Above 1, an attempt that was not
+    /// delivered does not count while there is an endpoint that was not tried. With those there are 8 attempts at most.
     pub attempts_max: usize,
-    /// Whether to retry when the connection could not be opened.
+    /// Whether to retry when the connection could not be opened, or the server did not deliver the request.
     pub on_connect: bool,
     /// Whether to retry when the connection broke before the response headers arrived.
     pub on_broken: bool,

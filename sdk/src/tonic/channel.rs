@@ -22,7 +22,7 @@ use crate::retry::RetryBudget;
 
 /// Calls a service over gRPC; clones share the connections. Build one per runtime.
 ///
-/// A call that was not sent, because listed was no connection, is tried at another endpoint. A call that was sent is
+/// A call that found no connection, or that its server did not deliver, is tried at another endpoint. Any other call is
 /// never repeated, since gRPC does not tell whether it may be. A call without a response fails with `UNAVAILABLE`, or
 /// with `DEADLINE_EXCEEDED` when the response headers did not arrive within [`HttpSettings::response_timeout`]; the
 /// [`CallError`] is its source.

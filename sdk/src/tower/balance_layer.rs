@@ -3,7 +3,7 @@
 //! For protocols that already are tower services and do not use [`super::HttpService`]. The maker receives an endpoint
 //! and returns its service, which is cached and cloned for each call. Another endpoint is tried only while the request
 //! has not reached a service: the maker failed, or the service did not become ready. A request that a service received
-//! is not repeated; put a retry layer around this one if it may be.
+//! is repeated only after [`BalanceLayer::retry_undelivered`], and only if the server did not deliver it.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -26,6 +26,7 @@ use crate::catalog::Snapshot;
 use crate::client::Client;
 use crate::endpoint::{Endpoint, EndpointKey, Outcome};
 use crate::error::{Cause, Error, Reason};
+use crate::load::{self, Undelivered};
 use crate::retry::RetryBudget;
 use crate::route::CallView;
 
@@ -52,12 +53,12 @@ use crate::route::CallView;
 /// # });
 /// ```
 #[must_use]
-pub struct BalanceLayer<K = Whole> {
+pub struct BalanceLayer<K = Whole, C = Once> {
     balancer: Balancer,
     rules: Option<Arc<ServiceRules>>,
     attempts_max: usize,
     budget: Arc<RetryBudget>,
-    keep: PhantomData<fn() -> K>,
+    keep: PhantomData<fn() -> (K, C)>,
 }
 
 /// Defines when a call ends, by the type of its response.
@@ -67,6 +68,37 @@ pub trait Keep<R> {
 
     /// Records the outcome, and attaches the guard so that it is dropped when the call ends.
     fn keep(response: R, picked: PickGuard) -> Self::Response;
+
+    /// Returns why the server did not deliver the request, if its response says so.
+    fn undelivered(_response: &R) -> Option<Undelivered> {
+        None
+    }
+}
+
+/// Defines whether a request is copied before it is sent, so that it can go to another endpoint.
+pub trait CopyRequest<R> {
+    /// Returns the copy, if there is one.
+    fn copy(request: &R) -> Option<R>;
+}
+
+/// A request is sent once.
+#[derive(Debug, Clone, Copy)]
+pub enum Once {}
+
+/// A request is cloned for each attempt.
+#[derive(Debug, Clone, Copy)]
+pub enum Cloned {}
+
+impl<R> CopyRequest<R> for Once {
+    fn copy(_: &R) -> Option<R> {
+        None
+    }
+}
+
+impl<R: Clone> CopyRequest<R> for Cloned {
+    fn copy(request: &R) -> Option<R> {
+        Some(request.clone())
+    }
 }
 
 /// The call ends with its response, and every response is a success.
@@ -89,8 +121,16 @@ impl<R> Keep<R> for Whole {
 impl<B: Body> Keep<Response<B>> for Bodies {
     type Response = Response<HeldBody<B, PickGuard>>;
 
-    fn keep(response: Response<B>, picked: PickGuard) -> Self::Response {
-        HeldBody::classify(response, picked)
+    fn keep(mut response: Response<B>, mut picked: PickGuard) -> Self::Response {
+        let undelivered = Self::undelivered(&response);
+        load::end_hop(&mut response);
+        let Some(undelivered) = undelivered else { return HeldBody::classify(response, picked) };
+        picked.record(undelivered.outcome());
+        response.map(|body| HeldBody::new(body, picked))
+    }
+
+    fn undelivered(response: &Response<B>) -> Option<Undelivered> {
+        Undelivered::of(response.status(), response.headers())
     }
 }
 
@@ -114,6 +154,16 @@ impl<K> BalanceLayer<K> {
         Self { balancer, rules: None, attempts_max: 3, budget: Arc::default(), keep: PhantomData }
     }
 
+    /// Sends a request to another endpoint when its response is marked as [`Undelivered`], whatever its method. Requests
+    /// must implement [`Clone`], as an HTTP request does whose body is in memory. For streamed bodies use
+    /// [`super::HttpService`].
+    pub fn retry_undelivered(self) -> BalanceLayer<K, Cloned> {
+        let Self { balancer, rules, attempts_max, budget, .. } = self;
+        BalanceLayer { balancer, rules, attempts_max, budget, keep: PhantomData }
+    }
+}
+
+impl<K, C> BalanceLayer<K, C> {
     /// Makes calls follow the registry's rules for the service, like those of [`Client::http`]: redirects, subsets, splits
     /// and failover. Routes do not apply, because they look at HTTP requests and these requests may be of any type.
     ///
@@ -146,7 +196,7 @@ impl<K> BalanceLayer<K> {
     }
 }
 
-impl<K> Clone for BalanceLayer<K> {
+impl<K, C> Clone for BalanceLayer<K, C> {
     fn clone(&self) -> Self {
         Self {
             balancer: self.balancer.clone(),
@@ -158,17 +208,17 @@ impl<K> Clone for BalanceLayer<K> {
     }
 }
 
-impl<K> fmt::Debug for BalanceLayer<K> {
+impl<K, C> fmt::Debug for BalanceLayer<K, C> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("BalanceLayer").field("balancer", &self.balancer).finish_non_exhaustive()
     }
 }
 
-impl<M, K> Layer<M> for BalanceLayer<K>
+impl<M, K, C> Layer<M> for BalanceLayer<K, C>
 where
     M: Service<Arc<Endpoint>>,
 {
-    type Service = Balanced<M, M::Response, K>;
+    type Service = Balanced<M, M::Response, K, C>;
 
     fn layer(&self, maker: M) -> Self::Service {
         Balanced { layer: self.clone(), maker, made: Arc::default() }
@@ -176,8 +226,8 @@ where
 }
 
 /// Calls the service of the endpoint that is picked for each call; clones share the cached services.
-pub struct Balanced<M, S, K = Whole> {
-    layer: BalanceLayer<K>,
+pub struct Balanced<M, S, K = Whole, C = Once> {
+    layer: BalanceLayer<K, C>,
     maker: M,
     made: Arc<Mutex<MadeServices<S>>>,
 }
@@ -185,19 +235,19 @@ pub struct Balanced<M, S, K = Whole> {
 /// By the name of the service, within which an endpoint's key is unique.
 type MadeServices<S> = HashMap<Arc<str>, HashMap<EndpointKey, S>>;
 
-impl<M: Clone, S, K> Clone for Balanced<M, S, K> {
+impl<M: Clone, S, K, C> Clone for Balanced<M, S, K, C> {
     fn clone(&self) -> Self {
         Self { layer: self.layer.clone(), maker: self.maker.clone(), made: Arc::clone(&self.made) }
     }
 }
 
-impl<M, S, K> fmt::Debug for Balanced<M, S, K> {
+impl<M, S, K, C> fmt::Debug for Balanced<M, S, K, C> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Balanced").field("layer", &self.layer).field("services", &self.made.lock().len()).finish()
     }
 }
 
-impl<M, S, K> Balanced<M, S, K>
+impl<M, S, K, C> Balanced<M, S, K, C>
 where
     M: Service<Arc<Endpoint>, Response = S, Error: Into<Cause>>,
     S: Clone,
@@ -220,11 +270,12 @@ where
     }
 }
 
-impl<M, S, K, R> Service<R> for Balanced<M, S, K>
+impl<M, S, K, C, R> Service<R> for Balanced<M, S, K, C>
 where
     M: Service<Arc<Endpoint>, Response = S, Error: Into<Cause>, Future: Send> + Clone + Send + 'static,
     S: Service<R, Error: Into<Cause>, Future: Send> + Clone + Send + 'static,
     K: Keep<S::Response> + 'static,
+    C: CopyRequest<R> + 'static,
     R: Send + 'static,
 {
     type Response = K::Response;
@@ -235,7 +286,7 @@ where
         Poll::Ready(Ok(()))
     }
 
-    fn call(&mut self, request: R) -> Self::Future {
+    fn call(&mut self, mut request: R) -> Self::Future {
         let mut this = self.clone();
         Box::pin(async move {
             let layer = this.layer.clone();
@@ -251,8 +302,9 @@ where
             });
             let balancer = target.unwrap_or(&layer.balancer);
             let mut log = AttemptLog::new(balancer, &layer.budget, &ask, layer.attempts_max).for_requests();
+            let mut next = None;
             loop {
-                let Some(picked) = log.next() else { return Err(log.take_error().into()) };
+                let Some(picked) = next.take().or_else(|| log.next()) else { return Err(log.take_error().into()) };
                 let key = picked.key();
                 let mut service = match this.service_of(&balancer.snapshot(), &picked).await {
                     Ok(service) => service,
@@ -269,13 +321,24 @@ where
                     log.record_failure(picked, Outcome::Failed, Reason::Connect, error.into());
                     continue;
                 }
-                return match service.call(request).await {
-                    Ok(response) => Ok(K::keep(response, picked)),
+                let copy = C::copy(&request);
+                let response = match service.call(request).await {
+                    Ok(response) => response,
                     Err(error) => {
                         log.record_failure(picked, Outcome::Failed, Reason::Broken, error.into());
-                        Err(log.take_error().into())
+                        return Err(log.take_error().into());
                     }
                 };
+                let Some((undelivered, copy)) = K::undelivered(&response).zip(copy) else {
+                    return Ok(K::keep(response, picked));
+                };
+                log.record_undelivered(&picked, undelivered);
+                next = log.next();
+                if next.is_none() {
+                    return Ok(K::keep(response, picked));
+                }
+                picked.finish(undelivered.outcome());
+                request = copy;
             }
         })
     }

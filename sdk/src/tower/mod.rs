@@ -14,7 +14,7 @@ mod flight_layer;
 mod held_body;
 
 #[cfg(feature = "tower")]
-pub use balance_layer::{BalanceLayer, Balanced, Bodies, Keep, Whole};
+pub use balance_layer::{BalanceLayer, Balanced, Bodies, Cloned, CopyRequest, Keep, Once, Whole};
 #[cfg(feature = "tower")]
 pub use discover::Discovery;
 #[cfg(feature = "tower")]

@@ -18,3 +18,5 @@ mod reqwest_client;
 mod tonic_channel;
 #[cfg(feature = "tower")]
 mod tower_layers;
+#[cfg(any(feature = "reqwest", feature = "tonic", feature = "tower"))]
+mod undelivered;

@@ -24,7 +24,7 @@ use crate::backend::{Frames, catalog, closed_port, failures, in_flight, server, 
 const SERVING: &[u8] = &[0, 0, 0, 0, 2, 8, 1];
 
 /// Starts tonic's health service, and counts its connections.
-async fn health() -> (SocketAddr, Arc<AtomicUsize>) {
+pub(crate) async fn health() -> (SocketAddr, Arc<AtomicUsize>) {
     let (reporter, service) = tonic_health::server::health_reporter();
     reporter.set_service_status("users", ServingStatus::Serving).await;
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

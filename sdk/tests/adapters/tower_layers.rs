@@ -27,7 +27,7 @@ type Sender = SendRequest<Empty<Bytes>>;
 
 /// An HTTP/2 connection of hyper as a service.
 #[derive(Clone)]
-struct Connected(Sender);
+pub(crate) struct Connected(Sender);
 
 impl Service<Request<Empty<Bytes>>> for Connected {
     type Response = Response<hyper::body::Incoming>;
@@ -43,7 +43,7 @@ impl Service<Request<Empty<Bytes>>> for Connected {
     }
 }
 
-async fn connect(endpoint: Arc<Endpoint>, made: Arc<AtomicUsize>) -> Result<Connected, BoxError> {
+pub(crate) async fn connect(endpoint: Arc<Endpoint>, made: Arc<AtomicUsize>) -> Result<Connected, BoxError> {
     let stream = TcpStream::connect(endpoint.authority()).await?;
     made.fetch_add(1, SeqCst);
     let (sender, connection) =
