@@ -12,10 +12,9 @@ use std::pin::{Pin, pin};
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
-use callboard::http::has_header;
 use futures_util::FutureExt;
 use http::header::{CONNECTION, HeaderValue};
 use http::{Request, Response, Version};
@@ -30,16 +29,15 @@ use tokio_util::task::TaskTracker;
 
 use crate::client_io::{ClientIo, ClientProtocol, ClientStream};
 use crate::connection::{ConnectionKind, ConnectionState, RequestGuard, SWEEP, ShutdownSignal};
-use crate::forward::answer::{ERROR_HEADER, GRPC_MESSAGE};
-use crate::forward::failure::Failure;
+use crate::forward::answer::AnswerForm;
 use crate::forward::request_body::RequestBody;
-use crate::forward::response_body::{AnswerHead, ResponseBody};
-use crate::forward::trace::{Parent, Span};
+use crate::forward::response_body::ResponseBody;
 use crate::forward::{http as forward_http, tcp};
 use crate::inbound::Inbound;
-use crate::outbound::Outbound;
+use crate::outbound::{self, FindError, Outbound};
 use crate::proxy_protocol;
-use crate::record::Record;
+use crate::record::Subject;
+use crate::report::Report;
 use crate::short_exchange::{self, Answering};
 use crate::socket::{BoundSocket, Listener, Socket};
 use crate::upstream::WorkerUpstream;
@@ -83,6 +81,25 @@ pub(crate) enum ListenerTarget {
 }
 
 impl ListenerTarget {
+    /// Returns the service of a port that has only one.
+    fn service(&self) -> Option<Arc<WorkerUpstream>> {
+        match self {
+            ListenerTarget::Upstream(local) => Some(Arc::clone(&local.read())),
+            ListenerTarget::Inbound(inbound) => Some(Arc::clone(inbound.application())),
+            ListenerTarget::Outbound(_) => None,
+        }
+    }
+
+    /// Returns the service of a request.
+    #[inline]
+    fn find(&self, request: &Request<RequestBody>) -> Result<Arc<WorkerUpstream>, Box<FindError>> {
+        match self {
+            ListenerTarget::Upstream(local) => Ok(Arc::clone(&local.read())),
+            ListenerTarget::Inbound(inbound) => Ok(Arc::clone(inbound.application())),
+            ListenerTarget::Outbound(outbound) => outbound.find(request).map_err(Box::new),
+        }
+    }
+
     /// Returns where a connection goes whose client does not speak HTTP; none where HTTP is required.
     fn raw(&self) -> Option<Arc<WorkerUpstream>> {
         let local = match self {
@@ -307,11 +324,17 @@ impl Worker {
         let client = Arc::new(Client { address, caller, worker: self, state: Arc::clone(&state) });
         // In a box, because hyper keeps room for the future as long as the connection is open.
         let begin = |client: &Arc<Client>, target: &Arc<ListenerTarget>, request: Request<RequestBody>| -> Answering {
-            let (busy, is_http1) = (RequestGuard::new(&client.state), request.version() <= Version::HTTP_11);
+            let busy = RequestGuard::new(&client.state);
             let (client, target, request) = (Arc::clone(client), Arc::clone(target), Box::new(request));
+            // Outside of the future, which is never polled if the client has closed already.
+            let service = target.find(&request);
+            let report = Report::begin(&client, service.as_ref().ok().cloned(), || Subject::Request {
+                method: request.method().clone(),
+                target: request.uri().path_and_query().cloned(),
+            });
             // Allocated first, so that the future is built in its place and not copied.
             let place = Box::new_uninit();
-            let answering = Box::into_pin(Box::write(place, answer(client, target, request, busy, is_http1)));
+            let answering = Box::into_pin(Box::write(place, answer(client, target, service, request, busy, report)));
             answering as Answering
         };
         let mut begun = Mutex::new(None);
@@ -319,7 +342,7 @@ impl Worker {
             let begin = |request: Request<Bytes>| begin(&client, &target, request.map(RequestBody::whole));
             *begun.get_mut() = short_exchange::serve(&mut io, &state, begin).await?;
         }
-        let service = service_fn(move |request: Request<Incoming>| {
+        let service = service_fn(|request: Request<Incoming>| {
             let begun = begun.lock().take();
             begun.unwrap_or_else(|| begin(&client, &target, RequestBody::of(request, Some(&client.state))))
         });
@@ -345,6 +368,9 @@ impl Worker {
                 drive(Box::pin(builder.serve_connection(io, service)).as_mut(), &state).await
             }
         };
+        if let Some(error) = ended.as_ref().err().filter(|error| error.is_parse()) {
+            Report::malformed(&client, target.service(), error);
+        }
         ended.map_err(io::Error::other)
     }
 }
@@ -354,7 +380,7 @@ impl Worker {
     async fn serve_raw(&self, client: tcp::Client, local: Arc<WorkerUpstream>) {
         let state = self.connections.add(ConnectionKind::Other);
         local.wait_until_discovered().await;
-        tcp::serve(client, local, state).await;
+        tcp::serve(client, local, state, &self.log).await;
     }
 }
 
@@ -372,45 +398,27 @@ impl Drop for Counted {
 async fn answer(
     client: Arc<Client>,
     target: Arc<ListenerTarget>,
+    service: Result<Arc<WorkerUpstream>, Box<FindError>>,
     mut request: Box<Request<RequestBody>>,
     busy: RequestGuard,
-    is_http1: bool,
+    mut report: Box<Report>,
 ) -> Result<Response<ResponseBody>, Infallible> {
-    let log = &client.worker.log;
-    let mut trace = Parent::of(request.headers(), client.worker.trace_sample);
-    let span = log.spans.as_ref().and_then(|_| Span::begin(trace.as_mut()?, request.headers_mut()));
-    let record = log.is_on().then(|| Record {
-        client: client.address,
-        caller: client.caller.clone(),
-        method: request.method().clone(),
-        target: request.uri().path_and_query().cloned(),
-        trace: trace.clone(),
-        begun: Instant::now(),
-        span,
-    });
-    let mut response = match &*target {
-        ListenerTarget::Upstream(local) => {
-            let local = Arc::clone(&local.read());
+    let is_http1 = request.version() <= Version::HTTP_11;
+    report.join_trace(request.headers_mut(), client.worker.trace_sample);
+    let mut response = match (&*target, service) {
+        (_, Err(error)) => error.answer(&client, AnswerForm::of(request.headers())),
+        (ListenerTarget::Upstream(_), Ok(local)) => {
             local.wait_until_discovered().await;
-            forward_http::forward(&local, &client, request, trace.as_ref()).await
+            forward_http::forward(&local, &client, request, &report).await
         }
-        ListenerTarget::Outbound(outbound) => outbound.call(&client, request, trace.as_ref()).await,
-        ListenerTarget::Inbound(inbound) => inbound.call(&client, request, trace.as_ref()).await,
+        (ListenerTarget::Outbound(_), Ok(local)) => outbound::call(&local, &client, request, &report).await,
+        (ListenerTarget::Inbound(inbound), Ok(_)) => inbound.call(&client, request, &mut report).await,
     };
     if is_http1 && client.worker.draining.load(Relaxed) && !response.headers().contains_key(CONNECTION) {
         // hyper closes the connection after this header, and the client does not reuse it.
         response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
     }
-    if let Some(record) = record {
-        let headers = Some(response.headers()).filter(|headers| has_header(headers, &ERROR_HEADER));
-        let failure = headers.and_then(|headers| Failure::named(headers.get(ERROR_HEADER)?.as_bytes()));
-        let head = AnswerHead {
-            status: response.status(),
-            failure: failure.map(Failure::name),
-            grpc_message: failure.and_then(|_| response.headers().get(GRPC_MESSAGE).cloned()),
-        };
-        response.body_mut().log(log, record, &head);
-    }
+    ResponseBody::attach(&mut response, report);
     response.body_mut().keep(busy, is_http1);
     Ok(response)
 }
@@ -472,7 +480,9 @@ mod tests {
 
     #[test]
     fn the_future_of_a_request_is_small() {
-        let size = future_size(|(client, target, request, busy)| answer(client, target, request, busy, true));
+        let size = future_size(|(client, target, service, request, busy, report)| {
+            answer(client, target, service, request, busy, report)
+        });
         assert!(size <= 7 * 1024, "{size} bytes");
     }
 }

@@ -1,7 +1,7 @@
-//! The access log: a line for each request, written by a thread of its own.
+//! The access log: a line for each request and raw connection, written by a thread of its own.
 //!
 //! Requests never wait for it. When the writer cannot follow, lines are dropped and counted. Workers fill in a
-//! [`Record`] per request; the end of the answer's body sends it.
+//! [`Record`] per call, and send it at the end.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, BufWriter, Write};
@@ -12,13 +12,12 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread;
 use std::time::{Duration, SystemTime};
 
-use http::StatusCode;
 use http::uri::PathAndQuery;
 use serde_json::json;
 
 use crate::config::{LogConfig, LogFormat, LoggedRequests};
 use crate::error::Error;
-use crate::record::{Ending, Record};
+use crate::record::{CallOutcome, Ending, Record};
 use crate::spans::Spans;
 
 /// Lines that wait for the writer.
@@ -47,9 +46,13 @@ struct Line {
     record: Record,
     service: String,
     instance: Option<(String, String)>,
-    status: StatusCode,
+    outcome: CallOutcome,
+    /// 0 for a raw connection.
+    status: u16,
+    grpc_status: Option<u16>,
     failure: Option<(&'static str, String)>,
     bytes: u64,
+    bytes_out: Option<u64>,
     complete: bool,
 }
 
@@ -97,8 +100,7 @@ impl AccessLog {
         if let (Some(spans), Some(span)) = (&self.spans, &record.span) {
             spans.end(span, &record, ending);
         }
-        let failed = ending.failure.is_some() || ending.status.is_server_error() || !ending.complete;
-        let wanted = failed
+        let wanted = ending.is_error()
             || self.requests == LoggedRequests::All && self.sample.is_none_or(|share| fastrand::u8(..100) < share);
         if wanted {
             self.send(record, ending);
@@ -114,9 +116,12 @@ impl AccessLog {
             record,
             service: ending.service.to_owned(),
             instance: ending.instance.map(|(id, address)| (id.to_owned(), address.to_owned())),
-            status: ending.status,
+            outcome: ending.outcome,
+            status: ending.status.map_or(0, |status| status.as_u16()),
+            grpc_status: ending.grpc_status,
             failure: ending.failure.map(|(kind, text)| (kind, text.trim_end().to_owned())),
             bytes: ending.bytes,
+            bytes_out: ending.bytes_out,
             complete: ending.complete,
         };
         if sender.try_send(line).is_err() {
@@ -177,7 +182,7 @@ fn write_lines(lines: &Receiver<Line>, mut output: Output, format: LogFormat, fi
 
 impl Line {
     fn target(&self) -> &str {
-        self.record.target.as_ref().map_or("-", PathAndQuery::as_str)
+        self.record.target().map_or("-", PathAndQuery::as_str)
     }
 
     fn trace_id(&self) -> Option<&str> {
@@ -186,7 +191,7 @@ impl Line {
 
     fn text(&self) -> String {
         let time = humantime::format_rfc3339_millis(self.time);
-        let (method, target, status) = (&self.record.method, self.target(), self.status.as_u16());
+        let (method, target, status) = (self.record.method(), self.target(), self.status);
         let mut text = format!("{time} {method} {target:?} {status} took={:.1?} bytes={}", self.took, self.bytes);
         text.push_str(&format!(" client={} service={}", self.record.client, self.service));
         if let Some(caller) = &self.record.caller {
@@ -204,7 +209,13 @@ impl Line {
         if let Some((kind, why)) = &self.failure {
             text.push_str(&format!(" error={kind} reason={why:?}"));
         }
-        text.push('\n');
+        if let Some(bytes) = self.bytes_out {
+            text.push_str(&format!(" bytes_out={bytes}"));
+        }
+        if let Some(status) = self.grpc_status {
+            text.push_str(&format!(" grpc_status={status}"));
+        }
+        text.push_str(&format!(" outcome={}\n", self.outcome.name()));
         text
     }
 
@@ -213,9 +224,10 @@ impl Line {
             "time": humantime::format_rfc3339_millis(self.time).to_string(),
             "client": self.record.client,
             "service": self.service,
-            "method": self.record.method.as_str(),
+            "method": self.record.method(),
             "target": self.target(),
-            "status": self.status.as_u16(),
+            "status": self.status,
+            "outcome": self.outcome.name(),
             "took_ms": self.took.as_secs_f64() * 1e3,
             "bytes": self.bytes,
             "cut_off": !self.complete,
@@ -231,6 +243,12 @@ impl Line {
         }
         if let Some((kind, why)) = &self.failure {
             (line["error"], line["reason"]) = (json!(kind), json!(why));
+        }
+        if let Some(bytes) = self.bytes_out {
+            line["bytes_out"] = json!(bytes);
+        }
+        if let Some(status) = self.grpc_status {
+            line["grpc_status"] = json!(status);
         }
         format!("{line}\n")
     }

@@ -185,7 +185,7 @@ impl Directory {
         let snapshot = Snapshot::empty_with(&label, ejection, Clock::process()).next([endpoint], 1);
         let balancer = Balancer::new(settings.balancing(None), Arc::new(snapshot));
         let upstream = Upstream::new(label, balancer.clone(), feed, settings, self.timeouts, self.workers);
-        let upstream = Arc::new(upstream);
+        let upstream = Arc::new(upstream.into_application());
         *self.application.lock() = Some(Arc::clone(&upstream));
         let make = |settings, budget| Ok(HttpService::with(balancer.clone(), settings, budget));
         (0..self.workers)

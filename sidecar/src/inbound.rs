@@ -2,14 +2,16 @@
 //!
 //! It limits and counts requests, tells callers the load of the application, with each answer and by probes, and lets
 //! requests in flight finish in a drain. With `mesh`, callers prove their name, and intentions decide about each request.
-//! Called by `accept`.
+//! A request that it cannot deliver is marked, so that its caller tries another instance. Called by `accept`.
 
 use std::fmt::Display;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
+use callboard::call::Undelivered;
 use callboard::endpoint::Load;
-use callboard::load::{self, BOUND_HEADER, LOAD_HEADER, LoadReporter};
+use callboard::load::{self, BOUND_HEADER, LoadReporter};
 use callboard::mesh::{Intentions, Mesh};
 use callboard::route::CallView;
 use http::{HeaderValue, Request, Response};
@@ -20,7 +22,7 @@ use crate::forward::failure::Failure;
 use crate::forward::http as forward_http;
 use crate::forward::request_body::RequestBody;
 use crate::forward::response_body::ResponseBody;
-use crate::forward::trace::Parent;
+use crate::report::Report;
 use crate::socket::Socket;
 use crate::upstream::WorkerUpstream;
 use crate::worker::Client;
@@ -55,6 +57,11 @@ impl Inbound {
         Inbound { application, reporter, requests_max, guard }
     }
 
+    /// Returns the application.
+    pub(crate) fn application(&self) -> &Arc<WorkerUpstream> {
+        &self.application
+    }
+
     /// Returns the application, unless callers have to prove their name.
     pub(crate) fn without_guard(&self) -> Option<Arc<WorkerUpstream>> {
         self.guard.is_none().then(|| Arc::clone(&self.application))
@@ -76,7 +83,7 @@ impl Inbound {
         &self,
         client: &Client,
         request: Box<Request<RequestBody>>,
-        trace: Option<&Parent>,
+        report: &mut Report,
     ) -> Response<ResponseBody> {
         if let Some(guard) = &self.guard {
             let caller = client.caller.as_deref().unwrap_or_default();
@@ -87,20 +94,27 @@ impl Inbound {
                 return self.answer(Failure::Denied, AnswerForm::of(request.headers()), text);
             }
         }
+        if client.worker.application_ending.load(Relaxed) {
+            return self.refuse_closing(AnswerForm::of(request.headers()));
+        }
         let bound = request.headers().get(BOUND_HEADER).and_then(load::read_bound);
         let max = bound.unwrap_or(u32::MAX).min(self.requests_max);
-        let Some(mut serving) = self.reporter.begin_within(max) else {
+        let Some(serving) = self.reporter.begin_within(max) else {
             return self.refuse(bound, max, AnswerForm::of(request.headers()));
         };
-        let mut response = forward_http::forward(&self.application, client, request, trace).await;
-        if response.status().is_server_error() {
-            serving.fail();
-        }
+        report.serve(serving);
+        let mut response = forward_http::forward(&self.application, client, request, report).await;
         let load = self.reporter.load();
         // This request will have ended when the caller reads the header.
         let load = Load { in_flight: load.in_flight.saturating_sub(1), ..load };
-        response.headers_mut().insert(LOAD_HEADER, load::write(load));
-        response.body_mut().serve(serving);
+        load::report(&mut response, load);
+        response
+    }
+
+    fn refuse_closing(&self, form: AnswerForm) -> Response<ResponseBody> {
+        let text = format_args!("calling {}: the application is shutting down", self.application.upstream.label);
+        let mut response = self.answer(Failure::Closing, form, text);
+        Undelivered::Closing.mark(&mut response);
         response
     }
 
@@ -113,14 +127,13 @@ impl Inbound {
         if let Some(bound) = bound {
             response.headers_mut().insert(BOUND_HEADER, HeaderValue::from(bound));
         }
-        response.headers_mut().insert(LOAD_HEADER, load::write(self.reporter.load()));
+        Undelivered::Overloaded.mark(&mut response);
+        load::report(&mut response, self.reporter.load());
         response
     }
 
     fn answer(&self, failure: Failure, form: AnswerForm, text: impl Display) -> Response<ResponseBody> {
         self.application.counters().failed(failure);
-        let mut response = failure.answer(form, text);
-        response.body_mut().of(&self.application.upstream);
-        response
+        failure.answer(form, text)
     }
 }

@@ -7,11 +7,11 @@
 //! The modules in the order of a request: `accept` (listeners and connections of a `worker`), `client_io` (HTTP/1.1 or
 //! HTTP/2), `short_exchange` (plain HTTP/1.1 without hyper), `outbound` and `route` (which service the request names),
 //! `inbound` (the port in front of the local application), `directory` and `upstream` (the open services),
-//! `forward` (to the instance and back). In addition: `registration` (the local application), `admin` (readiness,
-//! metrics, user events), `connection` (idle connections), `interim` (1xx answers), `ports` and `socket` (where
-//! clients connect), `inherited` and `handover` (ports that another
-//! process has opened), `access_log`, `spans` and `ejection_log`, `stop`, and `server`, which starts all of it from a [`Config`] and
-//! drains it without losing requests.
+//! `forward` (to the instance and back), `report` (counts and logs its outcome). In addition: `registration` (the local
+//! application), `admin` (readiness, metrics, user events), `connection` (idle connections), `interim` (1xx answers),
+//! `ports` and `socket` (where clients connect), `inherited` and `handover` (ports that another process has opened),
+//! `access_log`, `spans` and `ejection_log`, `stop`, and `server`, which starts all of it from a [`Config`] and drains
+//! it without losing requests.
 
 mod accept;
 mod access_log;
@@ -35,6 +35,7 @@ mod ports;
 mod proxy_protocol;
 mod record;
 mod registration;
+mod report;
 mod route;
 mod server;
 mod short_exchange;

@@ -14,6 +14,7 @@ use callboard_proto::api::traffic::{BOUNDS_US, Durations};
 use serde::Serialize;
 
 use crate::forward::failure::Failure;
+use crate::record::CallOutcome;
 
 /// Classes of answers, by the first digit of the status; the last one counts requests that no instance answered.
 const CLASSES: [&str; 6] = ["1xx", "2xx", "3xx", "4xx", "5xx", "error"];
@@ -26,6 +27,7 @@ pub(crate) struct Counters {
     buckets: [AtomicU64; BOUNDS_US.len() + 1],
     duration_us: AtomicU64,
     failures: [AtomicU64; Failure::ALL.len()],
+    outcomes: [AtomicU64; CallOutcome::ALL.len()],
     /// Tunnels and raw connections opened.
     pub(crate) tunnels: AtomicU64,
     /// Bytes copied from clients to instances.
@@ -44,6 +46,12 @@ impl Counters {
         let bucket = BOUNDS_US.partition_point(|bound| *bound < us);
         self.buckets[bucket].fetch_add(1, Relaxed);
         self.duration_us.fetch_add(us, Relaxed);
+    }
+
+    /// Counts a request or a raw connection at its end.
+    #[inline]
+    pub(crate) fn ended(&self, outcome: CallOutcome) {
+        self.outcomes[outcome as usize].fetch_add(1, Relaxed);
     }
 
     /// Counts a request that no instance answered.
@@ -97,6 +105,7 @@ pub(crate) struct InstanceView {
     pub(crate) in_flight: u64,
     pub(crate) requests: u64,
     pub(crate) failures: u64,
+    pub(crate) unanswered: u64,
     /// The moving average, where the policy measures it.
     pub(crate) latency_ms: f64,
 }
@@ -177,6 +186,18 @@ fn write_upstreams(page: &mut Page, upstreams: &[UpstreamView<'_>]) {
             let labels = [("service", upstream.service), ("class", *word)];
             let count = upstream.total(|counters| &counters.classes[class]);
             page.line("callboard_client_requests_total", &labels, count);
+        }
+    }
+    page.head(
+        "callboard_client_outcomes_total",
+        "counter",
+        "Ended requests and raw connections by outcome: success, failure or unanswered.",
+    );
+    for upstream in upstreams {
+        for outcome in CallOutcome::ALL {
+            let labels = [("service", upstream.service), ("outcome", outcome.name())];
+            let count = upstream.total(|counters| &counters.outcomes[outcome as usize]);
+            page.line("callboard_client_outcomes_total", &labels, count);
         }
     }
     page.head("callboard_client_request_duration_seconds", "histogram", "Time from a request to its answer's head.");
@@ -268,13 +289,19 @@ fn write_upstreams(page: &mut Page, upstreams: &[UpstreamView<'_>]) {
 type OfInstance = fn(&InstanceView) -> f64;
 
 fn write_instances(page: &mut Page, upstreams: &[UpstreamView<'_>]) {
-    let values: [(&str, &str, &str, OfInstance); 5] = [
+    let values: [(&str, &str, &str, OfInstance); 6] = [
         ("callboard_client_instance_requests_total", "counter", "Requests sent to an instance.", |instance| {
             float(instance.requests)
         }),
         ("callboard_client_instance_failures_total", "counter", "Failures of an instance.", |instance| {
             float(instance.failures)
         }),
+        (
+            "callboard_client_instance_unanswered_total",
+            "counter",
+            "Requests that an instance left unanswered.",
+            |instance| float(instance.unanswered),
+        ),
         ("callboard_client_instance_in_flight", "gauge", "Requests in flight to an instance.", |instance| {
             float(instance.in_flight)
         }),

@@ -17,10 +17,11 @@ use crate::connection::ConnectionKind;
 use crate::directory::{Directory, OpenError};
 use crate::forward::answer::AnswerForm;
 use crate::forward::failure::Failure;
+use crate::forward::flow::Flow;
 use crate::forward::request_body::RequestBody;
 use crate::forward::response_body::ResponseBody;
-use crate::forward::trace::Parent;
-use crate::forward::{http as forward_http, tcp};
+use crate::forward::{http as forward_http, tcp, tunnel};
+use crate::report::Report;
 use crate::route::{self, RouteError};
 use crate::socket::Socket;
 use crate::upstream::WorkerUpstream;
@@ -39,7 +40,7 @@ pub(crate) struct Outbound {
 
 /// Why no upstream was found for a request.
 #[derive(Debug, thiserror::Error)]
-enum FindError {
+pub(crate) enum FindError {
     #[error(transparent)]
     Route(#[from] RouteError),
     #[error(transparent)]
@@ -47,6 +48,13 @@ enum FindError {
 }
 
 impl FindError {
+    /// Counts the request, and builds its answer.
+    pub(crate) fn answer(self, client: &Client, form: AnswerForm) -> Response<ResponseBody> {
+        let failure = self.failure();
+        client.worker.counters.failed(failure);
+        failure.answer(form, self)
+    }
+
     fn failure(&self) -> Failure {
         match self {
             FindError::Route(RouteError::Missing { .. }) => Failure::BadRequest,
@@ -62,31 +70,8 @@ impl Outbound {
         Outbound { directory, domain, worker, names: Mutex::new(HashMap::new()) }
     }
 
-    /// Answers one request.
-    pub(crate) async fn call(
-        &self,
-        client: &Client,
-        request: Box<Request<RequestBody>>,
-        trace: Option<&Parent>,
-    ) -> Response<ResponseBody> {
-        let local = match self.find(&request) {
-            Ok(local) => local,
-            Err(error) => {
-                let failure = error.failure();
-                client.worker.counters.failed(failure);
-                return failure.answer(AnswerForm::of(request.headers()), error);
-            }
-        };
-        local.upstream.touch(client.worker.ticks.load(Relaxed));
-        local.wait_until_discovered().await;
-        if request.method() == Method::CONNECT {
-            return connect(local, client, request).await;
-        }
-        forward_http::forward(&local, client, request, trace).await
-    }
-
     /// Finds the upstream that a request names.
-    fn find(&self, request: &Request<RequestBody>) -> Result<Arc<WorkerUpstream>, FindError> {
+    pub(crate) fn find(&self, request: &Request<RequestBody>) -> Result<Arc<WorkerUpstream>, FindError> {
         let authority = match request.uri().authority() {
             Some(authority) => authority.as_str().as_bytes(),
             None => request.headers().get(HOST).map_or(&b""[..], |host| host.as_bytes()),
@@ -116,14 +101,30 @@ impl Outbound {
     }
 }
 
+/// Answers one request for the upstream that it names.
+pub(crate) async fn call(
+    local: &Arc<WorkerUpstream>,
+    client: &Client,
+    request: Box<Request<RequestBody>>,
+    report: &Report,
+) -> Response<ResponseBody> {
+    local.upstream.touch(client.worker.ticks.load(Relaxed));
+    local.wait_until_discovered().await;
+    if request.method() == Method::CONNECT {
+        return connect(Arc::clone(local), client, request, report).await;
+    }
+    forward_http::forward(local, client, request, report).await
+}
+
 /// Opens a tunnel to an instance. It connects before it answers, so that the client learns of a failure.
 async fn connect(
     local: Arc<WorkerUpstream>,
     client: &Client,
     mut request: Box<Request<RequestBody>>,
+    report: &Report,
 ) -> Response<ResponseBody> {
     let hash = local.upstream.hash_of_client(client.address);
-    let (server, picked) = match tcp::connect(&local, hash).await {
+    let (server, mut picked) = match tcp::Attempts::new(&local, hash).connect().await {
         Ok(connected) => connected,
         Err(error) => {
             let failure = error.failure();
@@ -131,10 +132,10 @@ async fn connect(
             return failure.answer(AnswerForm::of(request.headers()), error);
         }
     };
+    report.tries(picked.member());
     let waiting = hyper::upgrade::on(&mut *request);
     let state = client.worker.connections.add(ConnectionKind::Other);
     client.worker.tasks.spawn(async move {
-        let _picked = picked;
         match waiting.await {
             Ok(client) => {
                 local.counters().tunnels.fetch_add(1, Relaxed);
@@ -142,7 +143,8 @@ async fn connect(
                     Socket::Tcp(server) => UpgradedStream::Tcp(server, Bytes::new()),
                     server => UpgradedStream::Other(Box::pin(server)),
                 };
-                tcp::tunnel(client, server, &state, local.counters()).await;
+                let flow = Flow::new(&state, local.counters());
+                flow.watch(&mut picked, tunnel::join(client, server, &flow)).await;
             }
             Err(error) => {
                 tracing::debug!(error = &error as &dyn std::error::Error, "the client did not complete the tunnel");

@@ -1,37 +1,116 @@
-//! What is known about a request, for the access log and for spans.
+//! What is known about a call, for the metrics, the access log and spans.
 
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Instant;
 
+use callboard::endpoint::Outcome;
 use http::uri::PathAndQuery;
 use http::{Method, StatusCode};
 
 use crate::forward::trace::{Parent, Span};
 
-/// What is known of a request before its answer.
+/// How a request or a raw connection ended, in the order of the counters.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum CallOutcome {
+    Success,
+    /// A failure by the SDK's classifier, a broken connection, or a refusal by the sidecar.
+    Failure,
+    /// It timed out, or the client cancelled it.
+    Unanswered,
+}
+
+impl CallOutcome {
+    pub(crate) const ALL: [CallOutcome; 3] = [CallOutcome::Success, CallOutcome::Failure, CallOutcome::Unanswered];
+
+    /// The name in metrics, log lines and spans.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            CallOutcome::Success => "success",
+            CallOutcome::Failure => "failure",
+            CallOutcome::Unanswered => "unanswered",
+        }
+    }
+}
+
+impl From<Outcome> for CallOutcome {
+    fn from(outcome: Outcome) -> CallOutcome {
+        match outcome {
+            Outcome::Success => CallOutcome::Success,
+            Outcome::Failed | Outcome::ConnectFailed => CallOutcome::Failure,
+        }
+    }
+}
+
+/// What a client asks for.
+pub(crate) enum Subject {
+    /// An HTTP request.
+    Request { method: Method, target: Option<PathAndQuery> },
+    /// A request whose head cannot be parsed.
+    Malformed,
+    /// A raw connection.
+    Connection,
+}
+
+/// What is known of a call before its response.
 pub(crate) struct Record {
     pub(crate) client: IpAddr,
     /// The service that calls, if it has proved its name.
     pub(crate) caller: Option<Arc<str>>,
-    pub(crate) method: Method,
-    pub(crate) target: Option<PathAndQuery>,
+    pub(crate) subject: Subject,
     pub(crate) trace: Option<Parent>,
     pub(crate) begun: Instant,
     /// Its place in a sampled trace.
     pub(crate) span: Option<Span>,
 }
 
-/// What is known at the end of the answer.
+impl Record {
+    /// Begins the record of a call without a trace.
+    pub(crate) fn new(client: IpAddr, caller: Option<Arc<str>>, subject: Subject) -> Record {
+        Record { client, caller, subject, trace: None, begun: Instant::now(), span: None }
+    }
+
+    /// The method, or a word in its place.
+    pub(crate) fn method(&self) -> &str {
+        match &self.subject {
+            Subject::Request { method, .. } => method.as_str(),
+            Subject::Malformed => "-",
+            Subject::Connection => "TCP",
+        }
+    }
+
+    /// The path and query of a request.
+    pub(crate) fn target(&self) -> Option<&PathAndQuery> {
+        match &self.subject {
+            Subject::Request { target, .. } => target.as_ref(),
+            Subject::Malformed | Subject::Connection => None,
+        }
+    }
+}
+
+/// What is known at the end of a call.
 pub(crate) struct Ending<'a> {
     pub(crate) service: &'a str,
-    /// The id and the address of the instance that answered.
+    /// The id and the address of the instance that answered, or else of the last one that was tried.
     pub(crate) instance: Option<(&'a str, &'a str)>,
-    pub(crate) status: StatusCode,
-    /// The kind of failure and its text, if the sidecar itself answered.
+    pub(crate) outcome: CallOutcome,
+    /// None for a raw connection.
+    pub(crate) status: Option<StatusCode>,
+    pub(crate) grpc_status: Option<u16>,
+    /// The kind of failure and its text, if a sidecar ended the call.
     pub(crate) failure: Option<(&'static str, &'a str)>,
-    /// Bytes of the body.
+    /// Bytes to the client, without the head of a response.
     pub(crate) bytes: u64,
-    /// Whether the answer was sent to its end.
+    /// Bytes from the client of a raw connection.
+    pub(crate) bytes_out: Option<u64>,
+    /// Whether the response was sent to its end.
     pub(crate) complete: bool,
+}
+
+impl Ending<'_> {
+    /// Returns whether the call is logged as an error, and its span marked as one.
+    #[inline]
+    pub(crate) fn is_error(&self) -> bool {
+        self.outcome != CallOutcome::Success || self.failure.is_some() || !self.complete
+    }
 }

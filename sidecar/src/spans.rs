@@ -139,28 +139,29 @@ fn describe(span: &Span, record: &Record, ending: &Ending<'_>) -> Value {
     let now = SystemTime::now();
     let nanoseconds = |time: SystemTime| time.duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos().to_string();
     let text = |key: &str, value: &str| json!({"key": key, "value": {"stringValue": value}});
-    let status = json!({"intValue": ending.status.as_u16().to_string()});
+    let number = |key: &str, value: u16| json!({"key": key, "value": {"intValue": value.to_string()}});
     let mut attributes = vec![
-        text("http.request.method", record.method.as_str()),
-        text("url.path", record.target.as_ref().map_or("", |target| target.path())),
-        json!({"key": "http.response.status_code", "value": status}),
+        text("http.request.method", record.method()),
+        text("url.path", record.target().map_or("", |target| target.path())),
         text("peer.service", ending.service),
+        text("callboard.outcome", ending.outcome.name()),
     ];
+    attributes.extend(ending.status.map(|status| number("http.response.status_code", status.as_u16())));
+    attributes.extend(ending.grpc_status.map(|status| number("rpc.grpc.status_code", status)));
     if let Some((id, address)) = ending.instance {
         attributes.extend([text("server.address", address), text("callboard.instance", id)]);
     }
     if let Some((kind, _)) = ending.failure {
         attributes.push(text("error.type", kind));
     }
-    let failed = ending.failure.is_some() || ending.status.is_server_error() || !ending.complete;
     // A span of a client, 3, or of a server, 2.
     let kind = if record.caller.is_some() { 2 } else { 3 };
     json!({
         "traceId": span.trace, "spanId": span.id, "parentSpanId": span.parent, "kind": kind,
-        "name": record.method.as_str(),
+        "name": record.method(),
         "startTimeUnixNano": nanoseconds(now.checked_sub(record.begun.elapsed()).unwrap_or(now)),
         "endTimeUnixNano": nanoseconds(now),
         "attributes": attributes,
-        "status": if failed { json!({"code": 2}) } else { json!({}) },
+        "status": if ending.is_error() { json!({"code": 2}) } else { json!({}) },
     })
 }

@@ -5,11 +5,13 @@
 //! the listeners close; requests in flight finish, up to a time limit; the application is deregistered. Used by `server`.
 
 use std::future::Future;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use futures_util::StreamExt;
+use futures_util::future::poll_immediate;
 use sd_notify::NotifyState;
 use tokio::sync::watch;
 
@@ -43,8 +45,13 @@ impl Stop<'_> {
         // `finish` enforces its own time limits; this one only has to be longer.
         let grace = self.drain * 2 + ABORT_MAX * 2;
         let finish = async {
-            if tokio::time::timeout(self.drain, before_close).await.is_err() {
-                tracing::warn!(after = ?self.drain, "drain time exceeded by the application; closing without it");
+            let mut before_close = pin!(before_close);
+            // An application that the sidecar does not end is served for as long as requests arrive.
+            if poll_immediate(&mut before_close).await.is_none() {
+                self.workers.iter().for_each(|worker| worker.application_ending.store(true, Relaxed));
+                if tokio::time::timeout(self.drain, before_close).await.is_err() {
+                    tracing::warn!(after = ?self.drain, "drain time exceeded by the application; closing without it");
+                }
             }
             self.phase.send_replace(ShutdownPhase::Closing);
             self.finish().await;

@@ -110,6 +110,7 @@ pub(crate) struct Upstream {
     pub(crate) balancer: Balancer,
     /// Time limits.
     pub(crate) timeouts: Timeouts,
+    is_application: bool,
     settings: Settings,
     feed: CatalogFeed,
     budget: Arc<RetryBudget>,
@@ -143,6 +144,7 @@ impl Upstream {
             label,
             balancer,
             timeouts,
+            is_application: false,
             settings,
             feed,
             budget: Arc::new(budget),
@@ -157,6 +159,16 @@ impl Upstream {
     /// Returns whether instances are called by TLS with certificates of the registry's authority.
     pub(crate) fn uses_mesh(&self) -> bool {
         self.settings.calls.mesh
+    }
+
+    /// Declares that this is the local application behind the inbound port.
+    pub(crate) fn into_application(self) -> Upstream {
+        Upstream { is_application: true, ..self }
+    }
+
+    /// Returns whether this is the local application behind the inbound port.
+    pub(crate) fn is_application(&self) -> bool {
+        self.is_application
     }
 
     /// Returns whether the upstream is raw TCP.
@@ -244,6 +256,7 @@ impl Upstream {
                 in_flight: stats.in_flight(),
                 requests: stats.calls(),
                 failures: stats.failures(),
+                unanswered: stats.unanswered(),
                 latency_ms: f64::from(stats.latency().average()) / 1e3,
             }
         });

@@ -43,6 +43,8 @@ pub(crate) struct Worker {
     pub(crate) permits: Arc<Semaphore>,
     /// Whether answers ask their clients to close the connection.
     pub(crate) draining: AtomicBool,
+    /// Whether the sidecar has told the application to end, so that the inbound port delivers no further requests.
+    pub(crate) application_ending: AtomicBool,
     /// Whether another process accepts the connections.
     pub(crate) replaced: AtomicBool,
     /// The access log, shared by all workers.
@@ -78,6 +80,7 @@ impl Worker {
             ticks: AtomicU64::new(0),
             permits,
             draining: AtomicBool::new(false),
+            application_ending: AtomicBool::new(false),
             replaced: AtomicBool::new(false),
             log,
             trace_sample,

@@ -9,18 +9,11 @@ use std::time::{Duration, Instant};
 
 use callboard::catalog::Catalog;
 use callboard_sidecar::{Config, Protocol, Source};
-use common::{Instance, Raw, Sidecar, ask, config, get, reply, status, upstream};
+use common::{Instance, Raw, Sidecar, ask, config, reply, status, upstream};
 use http_body_util::BodyExt;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
-
-/// The number of ejections and of failures by reason, from the metrics page.
-async fn count(sidecar: &Sidecar, line: &str) -> u64 {
-    let (_, page) = get(sidecar.addresses.admin, "x", "/metrics").await;
-    let value = page.lines().find_map(|given| given.strip_prefix(line)).unwrap_or_else(|| panic!("{line}: {page}"));
-    value.trim().parse().unwrap()
-}
 
 const EJECTIONS: &str = "callboard_client_ejections_total{service=\"web\"}";
 
@@ -49,7 +42,7 @@ async fn clients_that_fail_do_not_eject_an_instance() {
         client.rest().await;
     }
     let reason = "callboard_client_failures_total{service=\"web\",reason=\"bad-request\"}";
-    assert_eq!((count(&sidecar, EJECTIONS).await, count(&sidecar, reason).await >= 6), (0, true));
+    assert_eq!((sidecar.metric(EJECTIONS).await, sidecar.metric(reason).await >= 6), (0, true));
     let (head, _) = ask(sidecar.port("web"), "POST / HTTP/1.1\r\nhost: x\r\ncontent-length: 2\r\n\r\nab").await;
     assert_eq!(status(&head), 200);
     sidecar.end().await.unwrap();
@@ -73,7 +66,7 @@ async fn an_answer_with_too_many_headers_does_not_eject_its_instance() {
         assert!(body.contains("calling web") && body.contains("too large"), "{body}");
     }
     assert_eq!(instance.requests(), 8, "the same answer would come again");
-    assert_eq!(count(&sidecar, EJECTIONS).await, 0);
+    assert_eq!(sidecar.metric(EJECTIONS).await, 0);
     sidecar.end().await.unwrap();
 }
 
@@ -107,7 +100,7 @@ async fn an_upload_that_stops_is_ended_without_blame() {
         assert_eq!(status(&head), 408, "{body}");
         assert!(body.contains("calling web") && body.contains("the request body stopped"), "{body}");
     }
-    assert_eq!(count(&sidecar, EJECTIONS).await, 0);
+    assert_eq!(sidecar.metric(EJECTIONS).await, 0);
     sidecar.end().await.unwrap();
 }
 

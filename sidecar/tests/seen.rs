@@ -91,6 +91,8 @@ async fn a_collector_gets_a_span_for_each_sampled_request() {
     let spans = sent["resourceSpans"][0]["scopeSpans"][0]["spans"].as_array().unwrap();
     assert_eq!((spans.len(), &spans[0]["traceId"]), (1, &trace.into()), "{sent}");
     assert_eq!(spans[0]["parentSpanId"], "b7ad6b7169203331");
+    let outcome = serde_json::json!({"key": "callboard.outcome", "value": {"stringValue": "success"}});
+    assert!(spans[0]["attributes"].as_array().unwrap().contains(&outcome), "{sent}");
     assert!(seen.contains(&format!("traceparent: 00-{trace}-{}-01", spans[0]["spanId"].as_str().unwrap())), "{seen}");
 }
 

@@ -96,7 +96,8 @@ pub(crate) struct CallsLayer {
     /// `timeouts.per_try`.
     #[schemars(with = "Option<String>")]
     try_timeout: Option<Time>,
-    /// Attempts of one request, the first included: 1 to 8. Default: 3.
+    /// Attempts of one request, the first included: 1 to 8. A request reaches applications at most this often. Above 1,
+    /// attempts that were not delivered do not count. Default: 3.
     attempts: Option<u8>,
     /// Statuses after which a repeatable request is sent to another instance, such as `[502, 503, 504]`. Default: none.
     retry_statuses: Option<Vec<u16>>,

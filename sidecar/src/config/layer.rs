@@ -127,7 +127,7 @@ pub(crate) struct InboundLayer {
     /// Protocol of the application: `http`, `http1`, `http2`, `grpc` or `tcp`. Default: `http`.
     #[schemars(with = "Option<String>")]
     protocol: Option<Parsed<Protocol>>,
-    /// Concurrent requests; further ones are refused with 503. Default: no limit.
+    /// Concurrent requests; further ones are refused with 503, and their callers try another instance. Default: no limit.
     requests_max: Option<u32>,
     /// Whether callers need a certificate of the registry's authority, and the permission of its intentions. Default:
     /// false.

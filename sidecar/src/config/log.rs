@@ -29,7 +29,7 @@ pub struct LogConfig {
 pub enum LoggedRequests {
     /// None.
     None,
-    /// Those that fail: refused by the sidecar, answered with a 5xx status, or cut off.
+    /// Those that fail, stay unanswered, or are cut off.
     #[default]
     Errors,
     /// All.
@@ -51,8 +51,8 @@ pub enum LogFormat {
 #[derive(Debug, Clone, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct LogLayer {
-    /// Which requests are logged: `none`; `errors`, those that are refused by the sidecar, answered with a 5xx status, or
-    /// cut off; or `all`. Default: `errors`.
+    /// Which requests and raw connections are logged: `none`; `errors`, those that fail, stay unanswered, or are cut off;
+    /// or `all`. Default: `errors`.
     requests: Option<LoggedRequests>,
     /// `text`, or `json` for an object on each line. Default: `text`.
     format: Option<LogFormat>,

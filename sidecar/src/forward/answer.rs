@@ -6,18 +6,13 @@
 use std::fmt::{Display, Write as _};
 
 use bytes::Bytes;
-use callboard::http::find_header;
+use callboard::call::is_grpc;
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE};
-use http::{HeaderMap, HeaderName, HeaderValue, Response};
+use http::{HeaderMap, HeaderValue, Response};
 
 use super::failure::Failure;
 use super::response_body::ResponseBody;
-
-/// The header with the kind of failure. Only answers of the sidecar itself have it.
-pub(crate) const ERROR_HEADER: HeaderName = HeaderName::from_static("x-callboard-error");
-const GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
-/// The header with the text of a failure for gRPC clients.
-pub(crate) const GRPC_MESSAGE: HeaderName = HeaderName::from_static("grpc-message");
+use crate::report::{ERROR_HEADER, GRPC_MESSAGE, GRPC_STATUS};
 
 /// How a client reads a failure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -32,11 +27,7 @@ impl AnswerForm {
     /// Returns the form for the client of a request.
     #[inline]
     pub(crate) fn of(headers: &HeaderMap) -> AnswerForm {
-        let is_grpc = find_header(headers, &CONTENT_TYPE).is_some_and(|value| {
-            let kind = value.as_bytes();
-            kind.starts_with(b"application/grpc") && matches!(kind.get(16), None | Some(b'+' | b';' | b' '))
-        });
-        if is_grpc { AnswerForm::Grpc } else { AnswerForm::Http }
+        if is_grpc(headers) { AnswerForm::Grpc } else { AnswerForm::Http }
     }
 }
 
@@ -66,6 +57,7 @@ impl Failure {
             }
         };
         response.headers_mut().insert(ERROR_HEADER, HeaderValue::from_static(self.name()));
+        response.body_mut().set_outcome(self.outcome());
         response
     }
 }

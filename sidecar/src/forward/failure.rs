@@ -2,6 +2,8 @@
 
 use http::StatusCode;
 
+use crate::record::CallOutcome;
+
 /// The kinds of failure, in the order of their counters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Failure {
@@ -19,7 +21,7 @@ pub(crate) enum Failure {
     Reset,
     /// The answer did not start in time.
     Timeout,
-    /// The sidecar is shutting down.
+    /// The application behind the inbound port is shutting down.
     Closing,
     /// The limit of concurrent requests is reached.
     Overloaded,
@@ -31,11 +33,13 @@ pub(crate) enum Failure {
     BadAnswer,
     /// The intentions do not allow the caller's request.
     Denied,
+    /// The client abandoned its request. No client receives this; it is only counted and logged.
+    Cancelled,
 }
 
 impl Failure {
     /// All kinds, in the order of their counters.
-    pub(crate) const ALL: [Failure; 13] = [
+    pub(crate) const ALL: [Failure; 14] = [
         Failure::BadRequest,
         Failure::NoRoute,
         Failure::TooManyServices,
@@ -49,6 +53,7 @@ impl Failure {
         Failure::Unsupported,
         Failure::BadAnswer,
         Failure::Denied,
+        Failure::Cancelled,
     ];
 
     /// The name in the header and in the metrics.
@@ -67,6 +72,7 @@ impl Failure {
             Failure::Unsupported => "unsupported",
             Failure::BadAnswer => "bad-answer",
             Failure::Denied => "denied",
+            Failure::Cancelled => "cancelled",
         }
     }
 
@@ -75,8 +81,16 @@ impl Failure {
         Failure::ALL.into_iter().find(|failure| failure.name().as_bytes() == name)
     }
 
+    /// The outcome of a call that ends with this failure.
+    pub(crate) fn outcome(self) -> CallOutcome {
+        match self {
+            Failure::Timeout | Failure::ClientTimeout | Failure::Cancelled => CallOutcome::Unanswered,
+            _ => CallOutcome::Failure,
+        }
+    }
+
     /// The status of the answer.
-    pub(super) fn status(self) -> StatusCode {
+    pub(crate) fn status(self) -> StatusCode {
         match self {
             Failure::BadRequest => StatusCode::BAD_REQUEST,
             Failure::NoRoute => StatusCode::NOT_FOUND,
@@ -88,6 +102,8 @@ impl Failure {
             Failure::ClientTimeout => StatusCode::REQUEST_TIMEOUT,
             Failure::Unsupported => StatusCode::NOT_IMPLEMENTED,
             Failure::Denied => StatusCode::FORBIDDEN,
+            // What nginx logs for it, and log tools know.
+            Failure::Cancelled => StatusCode::from_u16(499).unwrap_or(StatusCode::BAD_REQUEST),
         }
     }
 
@@ -98,6 +114,7 @@ impl Failure {
             Failure::NoRoute | Failure::Unsupported => 12,
             Failure::Timeout | Failure::ClientTimeout => 4,
             Failure::Denied => 7,
+            Failure::Cancelled => 1,
             Failure::TooManyServices
             | Failure::NoEndpoint
             | Failure::Connect

@@ -3,12 +3,15 @@
 //! Bodies and trailers are streamed unchanged in both directions. An upgrade (WebSocket) is offered to the instance;
 //! when it accepts, the two connections are joined. Called by `accept` and `outbound`.
 
+use std::error::Error;
+use std::io::{self, ErrorKind};
 use std::sync::Arc;
 use std::time::Instant;
 
-use callboard::call::{CallError, Reason};
+use callboard::call::{CallError, Reason, Undelivered};
+use callboard::catalog::Member;
 use callboard::http::{Relay, UpgradedStream, UploadStalled, has_header};
-use futures_util::FutureExt;
+use callboard::load;
 use http::header::{CONNECTION, EXPECT, HeaderValue, TE, UPGRADE};
 use http::{Extensions, Method, Request, Response, StatusCode, Version};
 use http_body::Body as _;
@@ -17,11 +20,14 @@ use hyper::upgrade::OnUpgrade;
 use super::answer::AnswerForm;
 use super::expectation::{Asked, expectation};
 use super::failure::Failure;
+use super::flow::Flow;
 use super::request_body::RequestBody;
 use super::response_body::ResponseBody;
 use super::trace::{PARENT, Parent};
-use super::{headers, target, tcp};
+use super::{headers, target, tunnel};
 use crate::connection::ConnectionKind;
+use crate::record::CallOutcome;
+use crate::report::Report;
 use crate::upstream::{UpstreamBody, WorkerUpstream};
 use crate::worker::Client;
 
@@ -37,23 +43,11 @@ struct Exchange<'a> {
 }
 
 /// Sends a request to an instance of the upstream and returns the answer for the client.
-pub(crate) fn forward<'a>(
-    local: &'a Arc<WorkerUpstream>,
-    client: &'a Client,
-    request: Box<Request<RequestBody>>,
-    trace: Option<&'a Parent>,
-) -> impl Future<Output = Response<ResponseBody>> + Send + 'a {
-    exchange(local, client, request, trace).map(|mut response| {
-        response.body_mut().of(&local.upstream);
-        response
-    })
-}
-
-async fn exchange(
+pub(crate) async fn forward(
     local: &Arc<WorkerUpstream>,
     client: &Client,
     mut request: Box<Request<RequestBody>>,
-    trace: Option<&Parent>,
+    report: &Report,
 ) -> Response<ResponseBody> {
     let (version, form) = (request.version(), AnswerForm::of(request.headers()));
     let mut exchange = Exchange { local, client, form, upgrade: None, asked: None };
@@ -86,7 +80,7 @@ async fn exchange(
     let observer = observer.map(|observer| move || observer(client));
     let relay = Relay {
         keeps_encoded: request.body().is_short,
-        header: match trace {
+        header: match &report.trace {
             Some(Parent::Started(value)) => Some((&PARENT, value)),
             Some(Parent::Given(_)) | None => None,
         },
@@ -94,18 +88,15 @@ async fn exchange(
     };
     let hash = local.upstream.hash_of(&request, client.address);
     let started = Instant::now();
-    let result = service.relay(*request, hash, &relay).await;
+    let tries = |instance: &Arc<Member>| report.tries(instance);
+    let result = service.relay_observed(*request, hash, &relay, &tries).await;
     client.state.interim.end();
     match result {
         Ok(response) => {
             local.counters().answered(response.status().as_u16(), started.elapsed());
             exchange.respond(response)
         }
-        Err(error) => {
-            let failure = failure_of(&error);
-            local.counters().failed(failure);
-            failure.answer(form, error)
-        }
+        Err(error) => exchange.fail(&error),
     }
 }
 
@@ -125,8 +116,36 @@ fn set_upgrade(headers: &mut http::HeaderMap, protocol: HeaderValue) {
     headers.insert(UPGRADE, protocol);
 }
 
+fn cause_of(error: &CallError) -> Option<&(dyn Error + Send + Sync + 'static)> {
+    error.cause.as_deref().or_else(|| Some(&*error.attempts.last()?.cause))
+}
+
+/// Returns whether the request body failed because the client went away, and not because it was malformed.
+fn is_abort(error: &CallError) -> bool {
+    let first = cause_of(error).map(|cause| cause as &(dyn Error + 'static));
+    let mut causes = std::iter::successors(first, |cause| (*cause).source());
+    let is_malformed = |error: &io::Error| matches!(error.kind(), ErrorKind::InvalidInput | ErrorKind::InvalidData);
+    error.reason == Reason::Request
+        && first.is_some_and(|cause| cause.is::<hyper::Error>())
+        && !causes.any(|cause| cause.downcast_ref().is_some_and(is_malformed))
+}
+
+/// Returns why the application has not seen a request; none if it may have, or if no other instance would do better.
+fn undelivered(error: &CallError) -> Option<Undelivered> {
+    match error.reason {
+        _ if !error.is_unsent() => None,
+        // An HTTP/2 application that refuses a stream still listens.
+        Reason::Connect if cause_of(error).is_some_and(|cause| cause.is::<hyper::Error>()) => {
+            Some(Undelivered::Overloaded)
+        }
+        Reason::Connect | Reason::NoEndpoint => Some(Undelivered::Unreachable),
+        Reason::Overloaded => Some(Undelivered::Overloaded),
+        _ => None,
+    }
+}
+
 fn failure_of(error: &CallError) -> Failure {
-    let cause = error.cause.as_ref().or_else(|| Some(&error.attempts.last()?.cause));
+    let cause = cause_of(error);
     match error.reason {
         Reason::NoEndpoint => Failure::NoEndpoint,
         Reason::Connect => Failure::Connect,
@@ -142,6 +161,25 @@ fn failure_of(error: &CallError) -> Failure {
 }
 
 impl Exchange<'_> {
+    /// Answers a call that has no response. The inbound port also tells its caller how far the request came.
+    #[cold]
+    fn fail(&self, error: &CallError) -> Response<ResponseBody> {
+        let failure = failure_of(error);
+        self.local.counters().failed(failure);
+        let mut response = failure.answer(self.form, error);
+        if is_abort(error) {
+            response.body_mut().set_outcome(CallOutcome::Unanswered);
+        }
+        if self.local.upstream.is_application() {
+            match undelivered(error) {
+                Some(undelivered) => undelivered.mark(&mut response),
+                None if failure == Failure::Reset => load::mark_broken(&mut response),
+                None => {}
+            }
+        }
+        response
+    }
+
     fn refuse(&self, failure: Failure, text: impl std::fmt::Display) -> Response<ResponseBody> {
         self.local.counters().failed(failure);
         failure.answer(self.form, format_args!("calling {}: {text}", self.local.upstream.label))
@@ -212,7 +250,7 @@ impl Exchange<'_> {
             match tokio::try_join!(client_upgrade, server) {
                 Ok((client, server)) => {
                     local.counters().tunnels.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
-                    tcp::tunnel(client, UpgradedStream::from(server), &state, local.counters()).await;
+                    tunnel::join(client, UpgradedStream::from(server), &Flow::new(&state, local.counters())).await;
                 }
                 Err(error) => {
                     tracing::debug!(error = &error as &dyn std::error::Error, "upgrade failed");

@@ -1,12 +1,14 @@
 //! Forwards requests to an instance and answers to the client.
 //!
 //! `http` forwards a request (`headers` removes hop-by-hop headers, `request_body` and `response_body` stream), `tcp`
-//! copies bytes, `failure` and `answer` define the sidecar's own error answers, `pause` and `expectation` decide how long
-//! a body is waited for. Selection, pooling and retries are the SDK's.
+//! connects other clients (`tunnel` copies their bytes, `flow` observes them), `failure` and `answer` define the sidecar's
+//! own error answers, `pause` and `expectation` decide how long a body is waited for. Selection, pooling and retries are
+//! the SDK's.
 
 pub(crate) mod answer;
 mod expectation;
 pub(crate) mod failure;
+pub(crate) mod flow;
 pub(crate) mod headers;
 pub(crate) mod http;
 mod pause;
@@ -15,3 +17,4 @@ pub(crate) mod response_body;
 mod target;
 pub(crate) mod tcp;
 pub(crate) mod trace;
+pub(crate) mod tunnel;

@@ -2,22 +2,21 @@
 //! buffered. Its connection counts as busy while it exists.
 
 use std::pin::Pin;
-use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
-use callboard::load::Serving;
-use http::{HeaderValue, StatusCode, response};
+use http::{Response, response};
 use http_body::{Body as _, Frame, SizeHint};
 
 use super::expectation::Asked;
+use super::failure::Failure;
 use super::pause::Pause;
 use super::request_body::BodyError;
-use crate::access_log::AccessLog;
 use crate::connection::RequestGuard;
-use crate::record::{Ending, Record};
-use crate::upstream::{Upstream, UpstreamBody};
+use crate::record::CallOutcome;
+use crate::report::Report;
+use crate::upstream::UpstreamBody;
 
 /// A response body.
 pub(crate) struct ResponseBody(Box<Parts>);
@@ -28,33 +27,9 @@ struct Parts {
     busy: Option<RequestGuard>,
     /// Whether the instance is read only while the client reads. HTTP/2 has windows for that.
     paced: bool,
-    /// Counts the request at the inbound port.
-    _serving: Option<Serving>,
-    /// The service that was called, once it is known.
-    service: Option<Arc<Upstream>>,
-    log: Option<Logged>,
-}
-
-/// What the access log needs at the end of the body.
-struct Logged {
-    log: Arc<AccessLog>,
-    record: Record,
-    status: StatusCode,
-    failure: Option<&'static str>,
-    /// The text of a failure.
-    reason: Bytes,
-    bytes: u64,
-    /// Whether the last frame was sent.
-    ended: bool,
-}
-
-/// What the head of an answer says about it.
-pub(crate) struct AnswerHead {
-    pub(crate) status: StatusCode,
-    /// The kind of failure, if the sidecar itself answers.
-    pub(crate) failure: Option<&'static str>,
-    /// The text of a failure for a gRPC client.
-    pub(crate) grpc_message: Option<HeaderValue>,
+    /// The outcome of a failure that the sidecar itself answers.
+    outcome: Option<CallOutcome>,
+    report: Option<Box<Report>>,
 }
 
 enum Kind {
@@ -71,7 +46,7 @@ enum Kind {
 
 impl ResponseBody {
     fn new(kind: Kind) -> ResponseBody {
-        ResponseBody(Box::new(Parts { kind, busy: None, paced: false, _serving: None, service: None, log: None }))
+        ResponseBody(Box::new(Parts { kind, busy: None, paced: false, outcome: None, report: None }))
     }
 
     /// A text; an empty one has no frame.
@@ -94,8 +69,8 @@ impl ResponseBody {
         let Kind::Stream { body, .. } = &mut self.0.kind else { return None };
         let bytes = body.size_hint().lower();
         let message = body.take_message(head)?;
-        if let Some(logged) = &mut self.0.log {
-            logged.bytes = bytes;
+        if let Some(report) = &mut self.0.report {
+            report.sent(bytes);
         }
         Some(message)
     }
@@ -107,25 +82,21 @@ impl ResponseBody {
         }
     }
 
-    /// Counts the request at the inbound port until the body is dropped.
-    pub(crate) fn serve(&mut self, serving: Serving) {
-        self.0._serving = Some(serving);
+    /// States the outcome of a failure that the sidecar itself answers.
+    pub(super) fn set_outcome(&mut self, outcome: CallOutcome) {
+        self.0.outcome = Some(outcome);
     }
 
-    /// Names the service that was called.
-    pub(crate) fn of(&mut self, service: &Arc<Upstream>) {
-        self.0.service = Some(Arc::clone(service));
-    }
-
-    /// Logs the request when the body is dropped. `head` is that of the answer.
-    pub(crate) fn log(&mut self, log: &Arc<AccessLog>, record: Record, head: &AnswerHead) {
-        let reason = match &self.0.kind {
-            Kind::Text(Some(text)) if head.failure.is_some() => text.clone(),
-            _ => head.grpc_message.as_ref().map_or_else(Bytes::new, |text| Bytes::copy_from_slice(text.as_bytes())),
-        };
-        let (status, failure) = (head.status, head.failure);
-        let log = Arc::clone(log);
-        self.0.log = Some(Logged { log, record, status, failure, reason, bytes: 0, ended: false });
+    /// Hands the report of a request to the body of its response, which completes it.
+    #[inline]
+    pub(crate) fn attach(response: &mut Response<ResponseBody>, mut report: Box<Report>) {
+        let parts = &response.body().0;
+        let own = parts.outcome.map(|outcome| match &parts.kind {
+            Kind::Text(Some(text)) => (outcome, text.clone()),
+            _ => (outcome, Bytes::new()),
+        });
+        report.respond(response, own);
+        response.body_mut().0.report = Some(report);
     }
 
     /// Counts the request as in flight until the body is dropped. With `paced`, nothing is read from the instance while
@@ -145,6 +116,7 @@ impl http_body::Body for ResponseBody {
         if this.paced && this.busy.as_ref().is_some_and(RequestGuard::is_blocked) {
             return Poll::Pending;
         }
+        let mut failure = Failure::Reset;
         let frame = match &mut this.kind {
             Kind::Text(text) => Poll::Ready(text.take().map(|text| Ok(Frame::data(text)))),
             Kind::Stream { body, pause, .. } => match Pin::new(body).poll_frame(cx) {
@@ -152,17 +124,20 @@ impl http_body::Body for ResponseBody {
                     pause.moved();
                     Poll::Ready(frame.map(|frame| frame.map_err(BodyError::from)))
                 }
-                Poll::Pending => pause.poll(cx).map(|stalled| Some(Err(stalled.into()))),
+                Poll::Pending => {
+                    failure = Failure::Timeout;
+                    pause.poll(cx).map(|stalled| Some(Err(stalled.into())))
+                }
             },
         };
-        if let Some(logged) = &mut this.log {
-            match &frame {
-                Poll::Ready(Some(Ok(frame))) => {
-                    logged.bytes += frame.data_ref().map_or(0, |data| data.len() as u64);
-                    logged.ended = frame.is_trailers();
-                }
-                Poll::Ready(None) => logged.ended = true,
-                _ => {}
+        if let (Some(report), Poll::Ready(frame)) = (&mut this.report, &frame) {
+            match frame {
+                Some(Ok(frame)) => match frame.data_ref() {
+                    Some(data) => report.sent(data.len() as u64),
+                    None => report.ended(frame.trailers_ref()),
+                },
+                Some(Err(error)) => report.broke(failure, error.to_string()),
+                None => report.ended(None),
             }
         }
         frame
@@ -187,22 +162,14 @@ impl http_body::Body for ResponseBody {
 
 impl Drop for ResponseBody {
     fn drop(&mut self) {
-        let Some(logged) = self.0.log.take() else { return };
-        let Logged { log, record, status, failure, reason, bytes, ended } = logged;
-        let complete = ended || self.is_end_stream();
-        let instance = match &self.0.kind {
+        let Some(mut report) = self.0.report.take() else { return };
+        // hyper does not poll a body that says that it has ended.
+        if self.is_end_stream() {
+            report.ended(None);
+        }
+        report.finish(match &self.0.kind {
             Kind::Text(_) => None,
             Kind::Stream { body, .. } => Some((body.endpoint().id(), body.endpoint().authority())),
-        };
-        let reason = String::from_utf8_lossy(&reason);
-        let ending = Ending {
-            service: self.0.service.as_ref().map_or("-", |service| &service.label),
-            instance,
-            status,
-            failure: failure.map(|kind| (kind, &*reason)),
-            bytes,
-            complete,
-        };
-        log.end(record, &ending);
+        });
     }
 }

@@ -1,44 +1,33 @@
-//! Copies bytes between two sockets: raw TCP upstreams, `CONNECT` tunnels, upgraded connections.
+//! Connects clients that do not speak HTTP with an instance, and counts and logs their connections.
 //!
-//! Plain sockets share one buffer per thread, so that an idle connection needs none; streams of HTTP/2 and TLS have
-//! buffers of their own. The end of one direction is forwarded alone, a reset resets the other side. A failed connect is
-//! retried on another endpoint, because none of the client's bytes has been consumed.
+//! Another endpoint is tried for as long as none of the client's bytes has been sent: after a failed connect, and after
+//! a reset, with which an inbound port says that its application is dead. `tunnel` copies the bytes.
 
-use std::cell::RefCell;
-use std::future::{Future, poll_fn};
+use std::fmt::Display;
 use std::io;
 use std::net::IpAddr;
-use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
-use std::task::Poll;
 
 use bytes::Bytes;
 use callboard::balance::{NoEndpoint, PickGuard, PickRequest};
-use callboard::endpoint::{Endpoint, Outcome};
-use callboard::http::UpgradedStream;
-use hyper_util::rt::TokioIo;
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
+use callboard::endpoint::{Endpoint, EndpointKey, Outcome};
 use tokio::net::{TcpStream, UnixStream};
 
 use super::failure::Failure;
-use crate::client_io::{ClientIo, ClientStream};
-use crate::config::ProxyProtocol;
-use crate::connection::{ConnectionState, ShutdownSignal};
-use crate::metrics::Counters;
+use super::flow::{ESTABLISHED_AFTER, Flow, Side};
+use super::tunnel;
+use crate::access_log::AccessLog;
+use crate::connection::ConnectionState;
 use crate::proxy_protocol::{self, Ends};
+use crate::record::{CallOutcome, Ending, Record, Subject};
 use crate::socket::Socket;
 use crate::upstream::WorkerUpstream;
 
 /// The maximum number of endpoints tried for one connection.
 const ATTEMPTS_MAX: usize = 3;
-/// The size of a thread's buffer: large enough that the kernel limits bulk transfers.
-const BUFFER: usize = 64 * 1024;
-/// The size of each buffer of an upgraded connection.
-const UPGRADED_BUFFER: usize = 16 * 1024;
-
-thread_local!(static SHARED: RefCell<Box<[u8]>> = RefCell::new(vec![0; BUFFER].into_boxed_slice()));
+/// How many bytes are read before the copying begins: enough that a first message is not split.
+const FIRST_BYTES_MAX: usize = 16 * 1024;
 
 /// Why no connection to an instance was made.
 #[derive(Debug, thiserror::Error)]
@@ -46,7 +35,7 @@ pub(crate) enum ConnectError {
     /// The service has no instance that may be called.
     #[error(transparent)]
     NoEndpoint(#[from] NoEndpoint),
-    /// Every endpoint that was tried refused or did not answer. Each of them is ejected.
+    /// Every endpoint that was tried refused, reset the connection or did not answer.
     #[error("connecting to {service} failed: {attempts}")]
     Failed {
         /// The service.
@@ -66,33 +55,50 @@ impl ConnectError {
     }
 }
 
-/// Connects to an endpoint of the service, and tries another one after a failure.
-pub(crate) async fn connect(local: &WorkerUpstream, hash: Option<u64>) -> Result<(Socket, PickGuard), ConnectError> {
-    let mut tried = Vec::new();
-    let mut attempts = String::new();
-    while tried.len() < ATTEMPTS_MAX {
-        let ask = hash.map_or_else(PickRequest::any, PickRequest::hash).without(&tried);
-        let mut picked = match local.upstream.balancer.pick(&ask) {
-            Ok(picked) => picked,
-            Err(none) if tried.is_empty() => return Err(none.into()),
-            Err(_) => break,
-        };
-        let reason = match tokio::time::timeout(local.upstream.timeouts.connect, dial(picked.endpoint())).await {
-            Ok(Ok(socket)) => {
-                picked.record(Outcome::Success);
-                return Ok((socket, picked));
-            }
-            Ok(Err(error)) => error.to_string(),
-            Err(_) => format!("no answer within {:?}", local.upstream.timeouts.connect),
-        };
-        if !attempts.is_empty() {
-            attempts.push_str("; ");
-        }
-        attempts.push_str(&format!("{} ({}): {reason}", picked.endpoint().authority(), picked.endpoint().id()));
-        tried.push(picked.key());
-        picked.finish(Outcome::ConnectFailed);
+/// The attempts to connect one client.
+pub(crate) struct Attempts<'a> {
+    local: &'a WorkerUpstream,
+    hash: Option<u64>,
+    tried: Vec<EndpointKey>,
+    /// Each endpoint that was tried, and its reason.
+    reasons: Vec<String>,
+}
+
+impl Attempts<'_> {
+    pub(crate) fn new(local: &WorkerUpstream, hash: Option<u64>) -> Attempts<'_> {
+        Attempts { local, hash, tried: Vec::new(), reasons: Vec::new() }
     }
-    Err(ConnectError::Failed { service: local.upstream.label.clone(), attempts })
+
+    /// Connects to an endpoint that was not tried yet, and tries another one after a failure.
+    pub(crate) async fn connect(&mut self) -> Result<(Socket, PickGuard), ConnectError> {
+        let upstream = &self.local.upstream;
+        while self.tried.len() < ATTEMPTS_MAX {
+            let ask = self.hash.map_or_else(PickRequest::any, PickRequest::hash).without(&self.tried);
+            let mut picked = match upstream.balancer.pick(&ask) {
+                Ok(picked) => picked,
+                Err(none) if self.tried.is_empty() => return Err(none.into()),
+                Err(_) => break,
+            };
+            match tokio::time::timeout(upstream.timeouts.connect, dial(picked.endpoint())).await {
+                Ok(Ok(socket)) => {
+                    picked.answered();
+                    return Ok((socket, picked));
+                }
+                Ok(Err(error)) => self.failed(picked, Outcome::ConnectFailed, error),
+                Err(_) => {
+                    let reason = format!("no answer within {:?}", upstream.timeouts.connect);
+                    self.failed(picked, Outcome::ConnectFailed, reason);
+                }
+            }
+        }
+        Err(ConnectError::Failed { service: upstream.label.clone(), attempts: self.reasons.join("; ") })
+    }
+
+    fn failed(&mut self, picked: PickGuard, outcome: Outcome, reason: impl Display) {
+        self.reasons.push(format!("{} ({}): {reason}", picked.endpoint().authority(), picked.endpoint().id()));
+        self.tried.push(picked.key());
+        picked.finish(outcome);
+    }
 }
 
 async fn dial(endpoint: &Endpoint) -> io::Result<Socket> {
@@ -118,229 +124,104 @@ pub(crate) struct Client {
     pub(crate) address: IpAddr,
 }
 
-impl Client {
-    /// Adds the header with the client's address in front of its bytes.
-    fn add_header(&mut self, version: ProxyProtocol) -> io::Result<()> {
-        let header = proxy_protocol::header(version, self.ends.or_else(|| Ends::of(&self.socket)))?;
-        self.ahead = [&header[..], &self.ahead].concat().into();
-        Ok(())
-    }
-}
-
 /// Serves one raw client connection: connects, then copies until both sides have closed.
-pub(crate) async fn serve(mut client: Client, local: Arc<WorkerUpstream>, state: Arc<ConnectionState>) {
-    let counters = local.counters();
-    let connected = connect(&local, local.upstream.hash_of_client(client.address)).await;
-    let header = local.upstream.proxy_protocol().map_or(Ok(()), |version| client.add_header(version));
-    match (connected, header) {
-        (Ok((server, _picked)), Ok(())) => {
-            counters.tunnels.fetch_add(1, Relaxed);
-            pump((client.socket, client.ahead), (server, Bytes::new()), &state, counters).await;
-        }
-        (Err(error), _) => {
-            counters.failed(error.failure());
-            // Raw TCP has no way to report the reason. A reset shows at least that the server did not close the
-            // connection in an orderly way.
-            tracing::warn!(
-                service = local.upstream.label,
-                error = &error as &dyn std::error::Error,
-                "could not connect to any instance; client connection reset"
-            );
-            client.socket.reset_on_close();
-        }
-        (Ok(_), Err(error)) => {
-            tracing::error!(service = local.upstream.label, %error, "could not write the client's address; connection reset");
-            client.socket.reset_on_close();
-        }
-    }
-}
-
-/// A socket, and the bytes that were read from it already.
-type OpenSocket = (Socket, Bytes);
-
-/// Copies in both directions. The end of one side is forwarded to the other; a signal to close ends both.
-async fn pump(client: OpenSocket, server: OpenSocket, state: &ConnectionState, counters: &Counters) {
-    let ((client, from_client), (server, from_server)) = (client, server);
-    let both = async {
-        // An error in one direction ends both, because half of an exchange is useless.
-        tokio::try_join!(
-            one_way(&client, from_client, &server, state, &counters.bytes_out),
-            one_way(&server, from_server, &client, state, &counters.bytes_in),
-        )
+pub(crate) async fn serve(client: Client, local: Arc<WorkerUpstream>, state: Arc<ConnectionState>, log: &AccessLog) {
+    let (counters, record) = (local.counters(), Record::new(client.address, None, Subject::Connection));
+    let flow = Flow::new(&state, counters);
+    let relayed = relay(client, &local, &flow).await;
+    let failure = match &relayed {
+        Ok(_) => flow.failure(),
+        Err((failure, text)) => Some((*failure, text.as_str())),
     };
-    if let Some(Err(error)) = unless_dropped(both, state).await {
-        tracing::debug!(error = &error as &dyn std::error::Error, "raw connection failed; resetting both sides");
-        // A plain close would look like the end of the data. One side is closed already.
-        client.reset_on_close();
-        server.reset_on_close();
+    let outcome = failure.map_or(CallOutcome::Success, |(failure, _)| failure.outcome());
+    counters.ended(outcome);
+    if let Some((failure, _)) = failure.filter(|_| flow.bytes(Side::Instance) == 0) {
+        counters.failed(failure);
     }
+    let ending = Ending {
+        service: &local.upstream.label,
+        instance: relayed.as_ref().ok().map(|picked| (picked.endpoint().id(), picked.endpoint().authority())),
+        outcome,
+        status: None,
+        grpc_status: None,
+        failure: failure.map(|(failure, text)| (failure.name(), text)),
+        bytes: flow.bytes(Side::Instance),
+        bytes_out: Some(flow.bytes(Side::Client)),
+        complete: relayed.is_err() || failure.is_none(),
+    };
+    log.end(record, &ending);
 }
 
-async fn one_way(
-    from: &Socket,
-    ahead: Bytes,
-    to: &Socket,
-    state: &ConnectionState,
-    bytes: &AtomicU64,
-) -> io::Result<()> {
-    if !ahead.is_empty() {
-        to.write_all(&ahead).await?;
-        bytes.fetch_add(ahead.len() as u64, Relaxed);
-        drop(ahead);
-    }
+/// Joins the client with an instance until the connection ends. Returns that instance, or why there was none.
+async fn relay(client: Client, local: &WorkerUpstream, flow: &Flow<'_>) -> Result<PickGuard, (Failure, String)> {
+    let service = &local.upstream.label;
+    // Raw TCP has no way to report the reason. A reset shows at least that the server did not close the connection in an
+    // orderly way.
+    let reset = |failure, error: &dyn std::error::Error| {
+        client.socket.reset_on_close();
+        (failure, error.to_string())
+    };
+    let ends = || client.ends.or_else(|| Ends::of(&client.socket));
+    let header = local.upstream.proxy_protocol().map(|version| proxy_protocol::header(version, ends())).transpose();
+    let header = header.map_err(|error| {
+        tracing::error!(service, %error, "could not write the client's address; connection reset");
+        reset(Failure::Reset, &error)
+    })?;
+    let header = header.unwrap_or_default();
+    let mut attempts = Attempts::new(local, local.upstream.hash_of_client(client.address));
     loop {
-        from.readable().await?;
-        let step = SHARED.with_borrow_mut(|buffer| match from.try_read(buffer) {
-            Ok(0) => Ok(Step::End),
-            Ok(length) => match to.try_write(&buffer[..length]) {
-                Ok(written) if written == length => Ok(Step::Moved(length)),
-                Ok(written) => Ok(Step::Rest(length, buffer[written..length].to_vec())),
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    Ok(Step::Rest(length, buffer[..length].to_vec()))
-                }
-                Err(error) => Err(error),
-            },
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(Step::Wait),
-            Err(error) => Err(error),
+        let (server, mut picked) = attempts.connect().await.map_err(|error| {
+            let cause = &error as &dyn std::error::Error;
+            tracing::warn!(service, error = cause, "could not connect to any instance; client connection reset");
+            reset(error.failure(), &error)
         })?;
-        match step {
-            Step::End => return to.end_writing(),
-            Step::Wait => continue,
-            Step::Moved(length) => {
-                bytes.fetch_add(length as u64, Relaxed);
+        let (from_client, from_server) = match open(&client, &server, &header).await {
+            Ok(ahead) => ahead,
+            Err((Side::Instance, error)) => {
+                attempts.failed(picked, Outcome::Failed, error);
+                continue;
             }
-            Step::Rest(length, rest) => {
-                to.write_all(&rest).await?;
-                bytes.fetch_add(length as u64, Relaxed);
+            Err((Side::Client, error)) => {
+                flow.broke(Side::Client, error);
+                server.reset_on_close();
+                picked.record(Outcome::Success);
+                return Ok(picked);
             }
-        }
-        state.record_activity();
-        // A busy connection must not starve the others on its thread.
-        tokio::task::coop::consume_budget().await;
+        };
+        local.counters().tunnels.fetch_add(1, Relaxed);
+        drop(client.ahead);
+        flow.watch(&mut picked, tunnel::pump((client.socket, from_client), (server, from_server), flow)).await;
+        return Ok(picked);
     }
 }
 
-/// The result of one copy step.
-enum Step {
-    End,
-    Wait,
-    Moved(usize),
-    /// The number of bytes read, and those that have not been written yet.
-    Rest(usize, Vec<u8>),
-}
-
-/// Joins a client connection that has switched protocols with the connection to an instance.
-pub(crate) async fn tunnel(
-    client: hyper::upgrade::Upgraded,
-    server: UpgradedStream,
-    state: &ConnectionState,
-    counters: &Counters,
-) {
-    let (stream, ahead) = match client.downcast::<ClientIo>() {
-        Ok(parts) => parts.io.into_stream(parts.read_buf),
-        Err(client) => return copy(TokioIo::new(client), server, state, counters).await,
-    };
-    match (stream, server) {
-        (ClientStream::Plain(client), UpgradedStream::Tcp(server, from_server)) => {
-            pump((client, ahead), (Socket::Tcp(server), from_server), state, counters).await;
-        }
-        (stream, server) => {
-            let (read, write) = tokio::io::split(stream);
-            let client = tokio::io::join(tokio::io::AsyncReadExt::chain(io::Cursor::new(ahead), read), write);
-            copy(client, server, state, counters).await;
-        }
+/// Sends the header with the client's address, and waits briefly for the first bytes of either side. Returns those of
+/// the client and those of the instance.
+///
+/// # Errors
+/// The side that has reset its connection. The instance has received none of the client's bytes then.
+async fn open(client: &Client, server: &Socket, header: &[u8]) -> Result<(Bytes, Bytes), (Side, io::Error)> {
+    server.write_all(header).await.map_err(|error| (Side::Instance, error))?;
+    if !client.ahead.is_empty() {
+        return Ok((client.ahead.clone(), Bytes::new()));
+    }
+    tokio::select! {
+        biased;
+        read = first_bytes(server) => Ok((Bytes::new(), read.map_err(|error| (Side::Instance, error))?)),
+        read = first_bytes(&client.socket) => Ok((read.map_err(|error| (Side::Client, error))?, Bytes::new())),
+        () = tokio::time::sleep(ESTABLISHED_AFTER) => Ok(Default::default()),
     }
 }
 
-/// Copies between streams that are not plain sockets.
-async fn copy(
-    mut client: impl AsyncRead + AsyncWrite + Unpin,
-    server: UpgradedStream,
-    state: &ConnectionState,
-    counters: &Counters,
-) {
-    let copied = match server {
-        UpgradedStream::Tcp(mut socket, ahead) => {
-            if let Err(error) = client.write_all(&ahead).await {
-                tracing::debug!(error = &error as &dyn std::error::Error, "tunnel failed");
-                return;
-            }
-            let mut server = Counted { inner: &mut socket, state, counters };
-            unless_dropped(copy_both(&mut client, &mut server), state).await
+/// Reads the next bytes; none at the end of the stream, which a further read finds again.
+async fn first_bytes(socket: &Socket) -> io::Result<Bytes> {
+    loop {
+        socket.readable().await?;
+        let mut first = [0; FIRST_BYTES_MAX];
+        match socket.try_read(&mut first) {
+            Ok(length) => return Ok(Bytes::copy_from_slice(&first[..length])),
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+            Err(error) => return Err(error),
         }
-        UpgradedStream::Other(inner) => {
-            let mut server = Counted { inner, state, counters };
-            unless_dropped(copy_both(&mut client, &mut server), state).await
-        }
-    };
-    if let Some(Err(error)) = copied {
-        tracing::debug!(error = &error as &dyn std::error::Error, "tunnel failed");
-    }
-}
-
-async fn copy_both(
-    client: &mut (impl AsyncRead + AsyncWrite + Unpin),
-    server: &mut (impl AsyncRead + AsyncWrite + Unpin),
-) -> io::Result<(u64, u64)> {
-    tokio::io::copy_bidirectional_with_sizes(client, server, UPGRADED_BUFFER, UPGRADED_BUFFER).await
-}
-
-/// Runs `work` until it is done or the connection must close.
-async fn unless_dropped<T>(work: impl Future<Output = T>, state: &ConnectionState) -> Option<T> {
-    let mut work = pin!(work);
-    poll_fn(|cx| {
-        state.register(cx.waker());
-        if state.signal() == ShutdownSignal::Drop {
-            return Poll::Ready(None);
-        }
-        work.as_mut().poll(cx).map(Some)
-    })
-    .await
-}
-
-/// Counts the bytes on the server's side of a tunnel.
-struct Counted<'a, T> {
-    inner: T,
-    state: &'a ConnectionState,
-    counters: &'a Counters,
-}
-
-impl<T: AsyncRead + Unpin> AsyncRead for Counted<'_, T> {
-    fn poll_read(
-        mut self: std::pin::Pin<&mut Self>,
-        cx: &mut std::task::Context<'_>,
-        buf: &mut tokio::io::ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
-        let before = buf.filled().len();
-        let read = std::pin::Pin::new(&mut self.inner).poll_read(cx, buf);
-        let length = buf.filled().len() - before;
-        if length > 0 {
-            self.state.record_activity();
-            self.counters.bytes_in.fetch_add(length as u64, Relaxed);
-        }
-        read
-    }
-}
-
-impl<T: AsyncWrite + Unpin> AsyncWrite for Counted<'_, T> {
-    fn poll_write(
-        mut self: std::pin::Pin<&mut Self>,
-        cx: &mut std::task::Context<'_>,
-        buf: &[u8],
-    ) -> Poll<io::Result<usize>> {
-        let written = std::pin::Pin::new(&mut self.inner).poll_write(cx, buf);
-        if let Poll::Ready(Ok(length)) = &written {
-            self.state.record_activity();
-            self.counters.bytes_out.fetch_add(*length as u64, Relaxed);
-        }
-        written
-    }
-
-    fn poll_flush(mut self: std::pin::Pin<&mut Self>, cx: &mut std::task::Context<'_>) -> Poll<io::Result<()>> {
-        std::pin::Pin::new(&mut self.inner).poll_flush(cx)
-    }
-
-    fn poll_shutdown(mut self: std::pin::Pin<&mut Self>, cx: &mut std::task::Context<'_>) -> Poll<io::Result<()>> {
-        std::pin::Pin::new(&mut self.inner).poll_shutdown(cx)
     }
 }

@@ -22,7 +22,7 @@ use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
@@ -126,6 +126,24 @@ pub(crate) async fn unused_address() -> SocketAddr {
     TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap()
 }
 
+/// An address that refuses connections. No other test gets its port while the socket is held.
+pub(crate) fn closed_port() -> (TcpSocket, SocketAddr) {
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+    let address = socket.local_addr().unwrap();
+    (socket, address)
+}
+
+/// Waits until a state is reached.
+pub(crate) async fn until(reached: impl AsyncFn() -> bool) {
+    let polling = async {
+        while !reached().await {
+            tokio::time::sleep(std::time::Duration::from_millis(2)).await;
+        }
+    };
+    tokio::time::timeout(std::time::Duration::from_secs(30), polling).await.expect("the state is reached");
+}
+
 pub(crate) fn upstream(service: &str) -> UpstreamConfig {
     UpstreamConfig::new(service, "127.0.0.1:0".parse().unwrap())
 }
@@ -167,6 +185,13 @@ impl Sidecar {
 
     pub(crate) fn outbound(&self) -> SocketAddr {
         self.addresses.outbound.as_ref().unwrap().tcp().unwrap()
+    }
+
+    /// Reads one line of the metrics page by its name and labels.
+    pub(crate) async fn metric(&self, line: &str) -> u64 {
+        let (_, page) = get(self.addresses.admin, "x", "/metrics").await;
+        let value = page.lines().find_map(|given| given.strip_prefix(line)).unwrap_or_else(|| panic!("{line}: {page}"));
+        value.trim().parse().unwrap()
     }
 
     /// Starts the shutdown.

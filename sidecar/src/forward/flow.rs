@@ -1,0 +1,116 @@
+//! What passes through one raw connection or tunnel, and what that says about its instance.
+//!
+//! An accepted connection proves little: the inbound port of an instance accepts it before it finds its application
+//! dead. So the outcome depends on how the connection goes on. Filled by `tunnel`.
+
+use std::future::{Future, poll_fn};
+use std::io;
+use std::pin::pin;
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::task::Poll;
+use std::time::Duration;
+
+use callboard::balance::PickGuard;
+use callboard::endpoint::Outcome;
+
+use super::failure::Failure;
+use crate::connection::{ConnectionState, ShutdownSignal};
+use crate::metrics::Counters;
+
+/// A connection that lasts this long is a success of its instance, even if it stays open for days.
+pub(super) const ESTABLISHED_AFTER: Duration = Duration::from_millis(500);
+
+/// One end of a connection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Side {
+    Client,
+    Instance,
+}
+
+impl Side {
+    pub(super) fn other(self) -> Side {
+        match self {
+            Side::Client => Side::Instance,
+            Side::Instance => Side::Client,
+        }
+    }
+}
+
+/// The bytes of one connection, and the side that broke it.
+pub(crate) struct Flow<'a> {
+    state: &'a ConnectionState,
+    counters: &'a Counters,
+    /// By the side that sent them.
+    bytes: [AtomicU64; 2],
+    broken: OnceLock<(Side, String)>,
+}
+
+impl<'a> Flow<'a> {
+    /// Begins to observe a connection.
+    pub(crate) fn new(state: &'a ConnectionState, counters: &'a Counters) -> Flow<'a> {
+        Flow { state, counters, bytes: Default::default(), broken: OnceLock::new() }
+    }
+
+    /// Counts bytes that a side has sent.
+    #[inline]
+    pub(super) fn moved(&self, from: Side, length: usize) {
+        let total = match from {
+            Side::Client => &self.counters.bytes_out,
+            Side::Instance => &self.counters.bytes_in,
+        };
+        total.fetch_add(length as u64, Relaxed);
+        self.bytes[from as usize].fetch_add(length as u64, Relaxed);
+        self.state.record_activity();
+    }
+
+    /// Returns how many bytes a side has sent.
+    pub(super) fn bytes(&self, from: Side) -> u64 {
+        self.bytes[from as usize].load(Relaxed)
+    }
+
+    /// Notes that the socket of a side has failed, and returns the error.
+    #[cold]
+    pub(super) fn broke(&self, side: Side, error: io::Error) -> io::Error {
+        self.broken.get_or_init(|| (side, error.to_string()));
+        error
+    }
+
+    /// Returns why the connection is not a success. Many clients end with a reset, which only counts while they wait for
+    /// their first byte.
+    pub(super) fn failure(&self) -> Option<(Failure, &str)> {
+        let waits = self.bytes(Side::Client) > 0 && self.bytes(Side::Instance) == 0;
+        match self.broken.get()? {
+            (Side::Instance, text) => Some((Failure::Reset, text)),
+            (Side::Client, text) => waits.then_some((Failure::Cancelled, text)),
+        }
+    }
+
+    /// Runs the copying of the connection, and records its outcome for the instance.
+    pub(crate) async fn watch(&self, picked: &mut PickGuard, copying: impl Future<Output = ()>) {
+        let mut copying = pin!(copying);
+        let is_established = tokio::time::timeout(ESTABLISHED_AFTER, &mut copying).await.is_err();
+        if is_established {
+            picked.record(Outcome::Success);
+            copying.await;
+        }
+        match self.failure() {
+            Some((Failure::Reset, _)) => picked.record(Outcome::Failed),
+            None if !is_established => picked.record(Outcome::Success),
+            _ => {}
+        }
+    }
+
+    /// Runs `work` until it is done or the connection must close.
+    pub(super) async fn unless_dropped<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+        let mut work = pin!(work);
+        poll_fn(|cx| {
+            self.state.register(cx.waker());
+            if self.state.signal() == ShutdownSignal::Drop {
+                return Poll::Ready(None);
+            }
+            work.as_mut().poll(cx).map(Some)
+        })
+        .await
+    }
+}
