@@ -201,6 +201,8 @@ async fn an_attempt_that_times_out_is_retried() {
     let error = calls.send(request(Method::POST, "once")).await.unwrap_err();
     assert_eq!((error.reason, error.attempts.len(), error.is_unsent()), (Reason::Timeout, 1, false));
     assert_eq!(error.attempts[0].took.as_millis(), 100);
+    let blocked = Arc::clone(calls.balancer().snapshot().find("blocked", "").unwrap().stats());
+    assert_eq!((blocked.unanswered(), blocked.failures(), blocked.failures_in_row()), (2, 2, 2));
 }
 
 #[tokio::test(start_paused = true)]
@@ -270,6 +272,7 @@ async fn a_slow_call_is_hedged_on_a_second_endpoint() {
     let snapshot = calls.balancer().snapshot();
     assert_eq!(snapshot.find("first", "").unwrap().stats().in_flight(), 0, "the slower attempt was cancelled");
     assert_eq!(calls.pool().connections(), 1, "and its connection is closed");
+    assert_eq!(snapshot.find("first", "").unwrap().stats().unanswered(), 0, "the call has its response");
 }
 
 #[tokio::test(start_paused = true)]

@@ -6,6 +6,7 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use crate::catalog::Member;
@@ -17,6 +18,8 @@ use crate::endpoint::{Endpoint, EndpointKey, EndpointStats, Outcome};
 pub struct PickGuard {
     member: Arc<Member>,
     progress: Progress,
+    /// Set when another attempt of the same call has its response.
+    is_superseded: Option<Arc<AtomicBool>>,
 }
 
 /// How far a call has come. Times are in microseconds.
@@ -38,7 +41,7 @@ impl PickGuard {
         let begun = member.stats().clock().micros();
         member.stats().load().begin();
         member.stats().response_times().begin(begun);
-        Self { member, progress: Progress::Waiting(begun) }
+        Self { member, progress: Progress::Waiting(begun), is_superseded: None }
     }
 
     /// Returns the endpoint to call.
@@ -98,6 +101,11 @@ impl PickGuard {
         }
     }
 
+    /// Makes this one of the attempts of a hedged call. If it is cancelled after the flag is set, it is not unanswered.
+    pub(crate) fn race(&mut self, is_superseded: &Arc<AtomicBool>) {
+        self.is_superseded = Some(Arc::clone(is_superseded));
+    }
+
     /// Records the duration of the call, once.
     #[inline]
     fn time(&mut self, is_success: bool) {
@@ -126,13 +134,18 @@ impl PickGuard {
     fn abandon(&mut self) {
         self.stats().abandon();
         let Progress::Waiting(begun) = self.progress else { return self.time(true) };
-        // A caller that gives up early, or panics, says nothing about the endpoint.
-        let is_overdue = self.stats().is_overdue(self.since(begun).0) && !std::thread::panicking();
-        match is_overdue {
-            true => self.time(false),
-            false => self.expect_no_response(),
+        if !self.is_superseded.as_ref().is_some_and(|flag| flag.load(Relaxed)) {
+            self.stats().count_cancelled();
         }
-        self.stats().record_cancelled(is_overdue);
+        let (took, _) = self.since(begun);
+        // A caller that gives up early, or panics, says nothing against the endpoint.
+        if self.stats().is_overdue(took) && !std::thread::panicking() {
+            self.time(false);
+            self.stats().record_overdue();
+        } else {
+            self.expect_no_response();
+            self.stats().response_times().failed(took);
+        }
     }
 
     /// Ends the guard of a call that was not made.
@@ -266,7 +279,7 @@ mod tests {
         assert_eq!((stats.unanswered(), stats.latency().average()), (3, 900_000.0));
         after(5).answered();
         after(5).release();
-        assert_eq!((stats.unanswered(), stats.failures(), stats.in_flight()), (3, 0, 0));
+        assert_eq!((stats.unanswered(), stats.errors(), stats.in_flight()), (3, 0, 0));
     }
 
     #[test]

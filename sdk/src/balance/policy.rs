@@ -37,8 +37,6 @@ use super::picker::Picker;
 
 /// Endpoints up to which hashing without slots visits all of them.
 const RENDEZVOUS_MAX: u32 = 32;
-/// Probe results among which Prequal picks the best.
-const PROBE_RESULTS: u32 = 16;
 
 /// Builds the picker of an application's policy for a set of endpoints, off the request path.
 pub type BuildPicker = dyn Fn(&EndpointSet) -> Box<dyn Picker> + Send + Sync;
@@ -184,7 +182,7 @@ impl Policy {
         let len = set.len();
         match self {
             Self::LeastRequest { scan_max } if len <= *scan_max => f64::from(len.max(1)),
-            Self::Prequal { .. } if prequal::is_probed(set) => f64::from(len.clamp(1, PROBE_RESULTS)),
+            Self::Prequal { .. } if prequal::is_probed(set) => f64::from(len.clamp(1, prequal::PROBE_RESULTS)),
             Self::LeastRequest { .. } | Self::PeakEwma | Self::Prequal { .. } => 2.0,
             _ => 1.0,
         }

@@ -12,7 +12,7 @@ use std::time::Duration;
 use http::{Request, Response};
 use tokio::time::Instant;
 
-use super::classify::ResponseClassifier;
+use super::classify::{ResponseClassifier, record_failure};
 use super::deadline::Deadline;
 use super::fault::Fault;
 use super::normalize_request::{BoxedRequest, clone_head, clone_request, set_host};
@@ -153,8 +153,11 @@ impl<B: RequestBody> AttemptSettings<'_, B> {
         match self.send(&picked, request, begun, &mut resent).await {
             Ok(sent) => Ok(self.classify(sent, picked, begun, resent)),
             Err(Failure { outcome, reason, cause, request }) => {
-                if let Some(outcome) = outcome {
-                    picked.record(outcome);
+                match outcome {
+                    Some(outcome) => record_failure(&mut picked, outcome, reason),
+                    // Dropping the guard counts the call as unanswered.
+                    None if reason == Reason::Deadline => {}
+                    None => picked.expect_no_response(),
                 }
                 let mut attempt = Attempt::new(picked.endpoint(), reason, cause);
                 let begun = begun + resent.as_ref().map_or(Duration::ZERO, |first| first.took);

@@ -6,6 +6,7 @@
 
 use std::time::Instant;
 
+use super::classify::record_failure;
 use super::telemetry;
 use crate::balance::{Balancer, PickGuard, PickRequest};
 use crate::endpoint::{EndpointKey, Outcome};
@@ -96,7 +97,7 @@ impl<'a> AttemptLog<'a> {
     /// Records the outcome of a failed attempt and releases its endpoint.
     #[cold]
     pub(crate) fn record_failure(&mut self, mut picked: PickGuard, outcome: Outcome, reason: Reason, cause: Cause) {
-        picked.record(outcome);
+        record_failure(&mut picked, outcome, reason);
         self.count += 1;
         self.unsent += usize::from(reason == Reason::Connect);
         let attempt = Attempt::new(picked.endpoint(), reason, cause);

@@ -1,12 +1,14 @@
 //! Classifies responses: whether a response counts as a success or a failure of its endpoint.
 //!
 //! HTTP responses are classified by their headers. gRPC responses have their status in the trailers, or in the headers
-//! when there is no body. Pure.
+//! when there is no body.
 
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, Response};
 
+use crate::balance::PickGuard;
 use crate::endpoint::Outcome;
+use crate::error::Reason;
 use crate::net::find_header;
 
 /// The header or trailer with the status of a gRPC call.
@@ -44,6 +46,14 @@ impl ResponseClassifier {
             None if self == ResponseClassifier::Grpc => Some(Outcome::Failed),
             outcome => outcome,
         }
+    }
+}
+
+/// Records an attempt that got no response: a timeout as unanswered, anything else as `outcome`.
+pub(super) fn record_failure(picked: &mut PickGuard, outcome: Outcome, reason: Reason) {
+    match reason {
+        Reason::Timeout | Reason::Deadline => picked.timed_out(),
+        _ => picked.record(outcome),
     }
 }
 
@@ -87,6 +97,17 @@ mod tests {
             assert_eq!(ResponseClassifier::Http.head(&response(status, None)), Some(outcome), "{status}");
         }
         assert_eq!(ResponseClassifier::Http.end(None), None);
+    }
+
+    #[test]
+    fn grpc_is_recognized_by_its_content_type() {
+        for (kind, is_grpc) in
+            [("application/grpc", true), ("application/grpc+proto", true), ("application/grpc-web", false)]
+        {
+            let mut response = response(200, Some("14"));
+            response.headers_mut().insert(CONTENT_TYPE, kind.parse().unwrap());
+            assert_eq!(ResponseClassifier::Http.head(&response) == Some(Outcome::Failed), is_grpc, "{kind}");
+        }
     }
 
     #[test]

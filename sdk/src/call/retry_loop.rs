@@ -10,6 +10,7 @@
 
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use http::header::EXPECT;
@@ -219,12 +220,14 @@ impl<B: RequestBody> RetryLoop<'_, B> {
     /// and the other attempt is cancelled.
     async fn attempt_hedged(
         &mut self,
-        picked: PickGuard,
+        mut picked: PickGuard,
         request: BoxedRequest<B>,
         wait: Duration,
         mut copy: BoxedRequest<B>,
     ) -> Result<AttemptResponse<B>, Box<FailedAttempt<B>>> {
         let (settings, first_key) = (self.settings, picked.key());
+        let is_decided = Arc::new(AtomicBool::new(false));
+        picked.race(&is_decided);
         let mut first = pin!(settings.run(picked, request));
         if let Ok(result) = tokio::time::timeout(wait, &mut first).await {
             return result;
@@ -235,11 +238,12 @@ impl<B: RequestBody> RetryLoop<'_, B> {
         self.log.tried.push(first_key);
         let other = self.pick();
         self.log.tried.retain(|key| *key != first_key);
-        let Some(other) = other else { return first.await };
+        let Some(mut other) = other else { return first.await };
         if !self.charge_budget() {
             other.release();
             return first.await;
         }
+        other.race(&is_decided);
         self.stats.hedged();
         self.log.count += 1;
         copy.headers_mut().insert(ATTEMPT, HeaderValue::from(self.log.count as u64));
@@ -251,6 +255,7 @@ impl<B: RequestBody> RetryLoop<'_, B> {
             result = &mut second => (result, true),
         };
         if result.as_ref().is_ok_and(|response| !response.refused && !self.allows_retry(response)) {
+            is_decided.store(true, Relaxed);
             if is_second {
                 self.stats.hedge_won();
             }

@@ -147,7 +147,7 @@ impl Seen {
             if stats.calls() > 0 {
                 let [mut calls, mut errors, mut unanswered] = before.get(&stats.key()).copied().unwrap_or_default();
                 row.calls = increase(&mut calls, stats.calls());
-                row.errors = increase(&mut errors, stats.failures());
+                row.errors = increase(&mut errors, stats.errors());
                 row.unanswered = increase(&mut unanswered, stats.unanswered());
                 self.endpoints.insert(stats.key(), [calls, errors, unanswered]);
             }

@@ -68,8 +68,9 @@ pub struct EndpointStats {
     level: AtomicU16,
     history: AtomicU64,
     response_times: ResponseTimes,
-    failures_ever: AtomicU32,
-    unanswered: AtomicU32,
+    errors: AtomicU32,
+    timeouts: AtomicU32,
+    cancelled: AtomicU32,
     abandoned: AtomicU32,
 }
 
@@ -80,8 +81,9 @@ impl EndpointStats {
         Self {
             successes: AtomicU32::new(0),
             failures: AtomicU32::new(0),
-            failures_ever: AtomicU32::new(0),
-            unanswered: AtomicU32::new(0),
+            errors: AtomicU32::new(0),
+            timeouts: AtomicU32::new(0),
+            cancelled: AtomicU32::new(0),
             abandoned: AtomicU32::new(0),
             history: AtomicU64::new(0),
             response_times: ResponseTimes::default(),
@@ -137,16 +139,22 @@ impl EndpointStats {
         self.load().calls()
     }
 
-    /// Returns the number of failures since the endpoint is known, refused connections included; wraps after 2^32.
+    /// Returns the number of failures since the endpoint is known, refused connections and timeouts included; wraps after
+    /// 2^32.
     #[must_use]
     pub fn failures(&self) -> u64 {
-        self.failures_ever.load(Relaxed).into()
+        self.errors() + u64::from(self.timeouts.load(Relaxed))
+    }
+
+    /// Returns the number of failures without timeouts, which are [`Self::unanswered`].
+    pub(crate) fn errors(&self) -> u64 {
+        self.errors.load(Relaxed).into()
     }
 
     /// Returns the number of calls that timed out, or were cancelled before their response; wraps after 2^32.
     #[must_use]
     pub fn unanswered(&self) -> u64 {
-        self.unanswered.load(Relaxed).into()
+        u64::from(self.timeouts.load(Relaxed)) + u64::from(self.cancelled.load(Relaxed))
     }
 
     /// Returns the calls that ended without an outcome: cancelled, or the caller panicked.
@@ -240,18 +248,20 @@ impl EndpointStats {
         self.service_has_answered() && waited > self.shared().recent().latency().saturating_add(OVERDUE_MARGIN)
     }
 
-    /// Records a call that its caller cancelled before the response. It speaks against the endpoint if it was overdue.
-    pub(crate) fn record_cancelled(&self, is_overdue: bool) {
-        self.unanswered.fetch_add(1, Relaxed);
-        if is_overdue {
-            self.failures.fetch_add(1, Relaxed);
-            self.judge(0);
-        }
+    /// Counts a call that was cancelled before its response.
+    pub(crate) fn count_cancelled(&self) {
+        self.cancelled.fetch_add(1, Relaxed);
+    }
+
+    /// Records a call that was cancelled when it was overdue.
+    pub(crate) fn record_overdue(&self) {
+        self.failures.fetch_add(1, Relaxed);
+        self.judge(0);
     }
 
     /// Records a call that timed out.
     pub(crate) fn record_timeout(&self) {
-        self.unanswered.fetch_add(1, Relaxed);
+        self.timeouts.fetch_add(1, Relaxed);
         self.judge(self.count_in_row());
     }
 
@@ -286,12 +296,12 @@ impl EndpointStats {
                 self.clear();
             }
             Outcome::ConnectFailed => {
-                self.failures_ever.fetch_add(1, Relaxed);
+                self.errors.fetch_add(1, Relaxed);
                 self.count_in_row();
                 self.eject_for(Cause::Refused);
             }
             Outcome::Failed => {
-                self.failures_ever.fetch_add(1, Relaxed);
+                self.errors.fetch_add(1, Relaxed);
                 self.judge(self.count_in_row());
             }
         }

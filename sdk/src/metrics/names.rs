@@ -8,7 +8,7 @@ use crate::call::{RETRIES, TRIES_FAILED};
 pub const PICKS: &str = "callboard_client_picks_total";
 /// Counter by `service`: calls that were cancelled or dropped without an outcome.
 pub const ABANDONED: &str = "callboard_client_abandoned_total";
-/// Counter by `service`: failures recorded for endpoints, including failing statuses and broken bodies.
+/// Counter by `service`: failures recorded for endpoints, including failing statuses, broken bodies and timeouts.
 pub const OUTCOMES_FAILED: &str = "callboard_client_outcomes_failed_total";
 /// Counter by `service`: attempts that timed out, or were cancelled before their response.
 pub const UNANSWERED: &str = "callboard_client_unanswered_total";

@@ -139,7 +139,10 @@ impl Balance {
                 }
                 Ok(Err(Error::Reqwest(error))) if !(error.is_builder() || error.is_redirect()) => error,
                 // Not the endpoint's fault, so no outcome is recorded.
-                Ok(Err(other)) => return Err(other),
+                Ok(Err(other)) => {
+                    picked.release();
+                    return Err(other);
+                }
                 Err(_) => {
                     let cause = "no response before the timeout of the route";
                     log.record_failure(picked, Outcome::Failed, Reason::Deadline, cause.into());

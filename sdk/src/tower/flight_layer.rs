@@ -2,9 +2,10 @@
 //! leaves.
 //!
 //! A request counts from its arrival to the end of its response body. It counts as failed if it ended in an error, a
-//! status of 500 and above, or a broken body. When the instance leaves, HTTP/1.1 responses carry `Connection: close`,
-//! so that kept connections are closed before the server stops reading from them; otherwise a request that arrives at
-//! that moment would be lost. Used by the axum adapter, and works with any server of tower services.
+//! 5xx, a server-side gRPC status, or a broken body. When the instance leaves, HTTP/1.1 responses carry
+//! `Connection: close`, so that kept connections are closed before the server stops reading from them; otherwise a
+//! request that arrives at that moment would be lost. Used by the axum adapter, and works with any server of tower
+//! services.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -20,11 +21,18 @@ use tower_layer::Layer;
 use tower_service::Service;
 
 use super::held_body::{HeldBody, Hold};
+use crate::endpoint::Outcome;
 use crate::registration::{InFlight, InFlightRequest};
 
 impl Hold for InFlightRequest {
     fn broke(&mut self) {
         self.fail();
+    }
+
+    fn ended(&mut self, outcome: Outcome) {
+        if outcome != Outcome::Success {
+            self.fail();
+        }
     }
 }
 
@@ -100,14 +108,11 @@ where
         let pending = self.inner.call(request);
         Box::pin(async move {
             let mut response = pending.await.inspect_err(|_| guard.fail())?;
-            if response.status().is_server_error() {
-                guard.fail();
-            }
             // Checked at the response, because a long request may have started before the instance began to leave.
             if closable && layer.is_leaving() && !response.status().is_informational() {
                 response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
             }
-            Ok(response.map(|body| HeldBody::new(body, guard)))
+            Ok(HeldBody::classify(response, guard))
         })
     }
 }

@@ -18,10 +18,13 @@ pub trait Hold {
     /// Called when the body failed, before the guard is dropped.
     fn broke(&mut self) {}
 
-    /// Called with the outcome of a gRPC call, which is known at the end of its body.
+    /// Called with the outcome of the call: at once if the head of its response tells it, else at the end of the body.
     fn ended(&mut self, outcome: Outcome) {
         let _ = outcome;
     }
+
+    /// Called at the head of a response whose outcome is known only at its end, as with gRPC.
+    fn began(&mut self) {}
 }
 
 impl Hold for PickGuard {
@@ -31,6 +34,10 @@ impl Hold for PickGuard {
 
     fn ended(&mut self, outcome: Outcome) {
         self.record(outcome);
+    }
+
+    fn began(&mut self) {
+        self.answered();
     }
 }
 
@@ -51,20 +58,18 @@ impl<B: Body, G> HeldBody<B, G> {
     }
 }
 
-impl<B: Body> HeldBody<B, PickGuard> {
+impl<B: Body, G: Hold> HeldBody<B, G> {
     /// Records the outcome of a response, by its head or else by its end, and holds the guard until then.
-    pub(crate) fn classify(response: Response<B>, mut picked: PickGuard) -> Response<Self> {
+    pub(crate) fn classify(response: Response<B>, mut guard: G) -> Response<Self> {
         let without_body = || ResponseClassifier::Grpc.end(None).filter(|_| response.body().is_end_stream());
         let outcome = ResponseClassifier::Http.head(&response).or_else(without_body);
         match outcome {
-            Some(outcome) => picked.record(outcome),
-            None => picked.answered(),
+            Some(outcome) => guard.ended(outcome),
+            None => guard.began(),
         }
-        response.map(|body| Self { awaits_status: outcome.is_none(), ..Self::new(body, picked) })
+        response.map(|body| Self { awaits_status: outcome.is_none(), ..Self::new(body, guard) })
     }
-}
 
-impl<B, G: Hold> HeldBody<B, G> {
     fn end(&mut self, trailers: Option<&HeaderMap>) {
         let outcome = ResponseClassifier::Grpc.end(trailers).filter(|_| self.awaits_status);
         if let (Some(mut guard), Some(outcome)) = (self.guard.take(), outcome) {

@@ -86,10 +86,12 @@ fn gives_way(set: &EndpointSet, position: usize, peer: usize, now: u64, luck: f3
     is_busier || luck >= (SLOWER_MIN / slower(own, other, now)).powi(4)
 }
 
-/// Reports whether `helper` may take calls from a busier endpoint. It may be idle only because it fails fast, or because
-/// it is avoided for being slow.
+/// Reports whether `helper` may take calls from a busier endpoint. It may be idle only because it fails fast, is avoided
+/// for being slow, or has let every caller wait in vain.
 pub(super) fn may_relieve(helper: &EndpointStats, busier: &EndpointStats, now: u64) -> bool {
-    helper.failures_in_row() <= busier.failures_in_row() && slower(helper, busier, now) <= SLOWER_MIN
+    let times = helper.response_times();
+    let is_unproven = times.expected(now) == 0 && times.at_least(now) as f32 > LATENCY_NOISE;
+    !is_unproven && helper.failures_in_row() <= busier.failures_in_row() && slower(helper, busier, now) <= SLOWER_MIN
 }
 
 /// Returns how many times slower an endpoint is than a peer at least; 1 if it is not slower, or the peer has never

@@ -9,9 +9,11 @@
 use super::super::endpoint_set::EndpointSet;
 use super::super::picker::{PickContext, Picker};
 use super::super::request::PickRequest;
-use super::PROBE_RESULTS;
 use super::adaptive_rotation::{AdaptiveRotation, Busy, may_relieve};
-use crate::endpoint::{EndpointStats, Offer};
+use crate::endpoint::Offer;
+
+/// Probe results among which the best is picked.
+pub(super) const PROBE_RESULTS: u32 = 16;
 
 /// Picks by turns and probe results.
 pub(super) struct Prequal(AdaptiveRotation);
@@ -41,12 +43,9 @@ impl Picker for Prequal {
         }
         let (pool, own) = (set.snapshot().probe_pool(), set.stats(proposed)?);
         let now = own.clock().micros();
-        // A process may answer probes and no calls.
-        let is_trusted = |other: &EndpointStats| {
-            (other.calls() == 0 || other.response_times().expected(now) > 0) && may_relieve(other, own, now)
-        };
         let weight = |position| {
-            let is_usable = position == proposed || set.stats(position).is_some_and(is_trusted);
+            let is_usable =
+                position == proposed || set.stats(position).is_some_and(|other| may_relieve(other, own, now));
             if is_usable && context.allows(set, request, position) { set.weight_at(position) } else { 0 }
         };
         let Some(best) = pool.best(now / 1000, weight) else { return Some(proposed) };
