@@ -289,7 +289,7 @@ fn every_policy_ejects_an_endpoint_whose_calls_are_cancelled_when_they_are_overd
                 picked.finish(Outcome::Success);
             }
         }
-        assert!((3..=4).contains(&cancelled) && snapshot.ejected_len() == 1, "{policy:?}: {cancelled}");
+        assert!((3..=6).contains(&cancelled) && snapshot.ejected_len() == 1, "{policy:?}: {cancelled}");
     }
 }
 

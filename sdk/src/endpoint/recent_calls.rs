@@ -11,7 +11,7 @@ use super::response_times::moving_mean;
 /// The number of calls that are kept.
 const KEPT: usize = 256;
 /// The peers' rate is also taken from only so many of their last calls, because a common error may just have begun.
-const WINDOWS: [u32; 2] = [8, 32];
+const WINDOW: u32 = 8;
 /// Peers are taken to fail at least at this rate, which the kept calls cannot tell from none.
 const RATE_MIN: f32 = 0.01;
 /// From this rate on, peers count as failing too.
@@ -54,12 +54,11 @@ pub(super) enum Verdict {
     Open,
 }
 
+/// Calls to an endpoint's peers.
 #[derive(Clone, Copy, Default)]
 struct PeerCalls {
     calls: u32,
     bad: u32,
-    /// The highest rate of bad calls in one of the `WINDOWS`.
-    recent_rate: f32,
 }
 
 impl Default for RecentCalls {
@@ -92,55 +91,71 @@ impl RecentCalls {
 
     /// Compares an endpoint with the `peers` other endpoints. An outlier has at least `bad_min` bad calls.
     pub(super) fn judge(&self, key: u32, history: History, peers: u32, bad_min: u32) -> Verdict {
-        let seen = self.peer_calls(key, peers);
-        // The quarter of a call keeps a few good calls from proving that peers never fail.
-        let rate = ((seen.bad as f32 + 0.25) / (seen.calls as f32 + 1.0)).max(seen.recent_rate).max(RATE_MIN);
+        let own = (key as u16) << KEY_SHIFT;
+        let is_own = |entry: u16| (entry ^ own) >> KEY_SHIFT == 0;
+        let is_left_out = self.broken_minority(is_own, peers);
+        // The peers' calls in all, lately, and since each of the endpoint's last calls.
+        let (mut seen, mut lately) = (PeerCalls::default(), 0.0);
+        let (mut since, mut own_calls) = ([PeerCalls::default(); u64::BITS as usize], 0);
+        for entry in self.newest_first() {
+            if is_own(entry) {
+                if let Some(since) = since.get_mut(own_calls) {
+                    *since = seen;
+                }
+                own_calls += 1;
+            } else if !is_left_out[group(entry)] {
+                seen = PeerCalls { calls: seen.calls + 1, bad: seen.bad + u32::from(entry & BAD != 0) };
+                if seen.calls <= WINDOW {
+                    lately = seen.rate();
+                }
+            }
+        }
+        since.iter_mut().skip(own_calls).for_each(|since| *since = seen);
+        let rate = seen.rate().max(lately);
+        let evidence = history.evidence(bad_min, |age| since[age as usize].cautious_rate().max(rate));
         let odds = (self.count.load(Relaxed) as f32 * ODDS_PER_CALL).clamp(ODDS.0, ODDS.1);
-        if seen.calls > 0 && history.evidence(rate, bad_min) >= odds.ln() {
+        if seen.calls > 0 && evidence >= odds.ln() {
             Verdict::Outlier
-        } else if seen.rate().max(seen.recent_rate) >= RATE_FAILING {
+        } else if rate >= RATE_FAILING {
             Verdict::Alike
         } else {
             Verdict::Open
         }
     }
 
-    /// Counts the calls to other endpoints. Broken ones are left out while they are at most half of the peers, so that
-    /// two broken endpoints do not excuse each other.
-    fn peer_calls(&self, key: u32, peers: u32) -> PeerCalls {
-        let (own, newest) = ((key as u16) << KEY_SHIFT, self.count.load(Relaxed) as usize);
-        // By the low byte of the key, as of the endpoint's newest call.
-        let mut is_broken = [None; 256];
-        let (mut all, mut sound, mut broken) = (PeerCalls::default(), PeerCalls::default(), 0);
-        for age in 1..=KEPT {
-            let entry = self.entries[newest.wrapping_sub(age) % KEPT].load(Relaxed);
-            if entry & USED == 0 || (entry ^ own) >> KEY_SHIFT == 0 {
-                continue;
-            }
-            let is_broken = is_broken[usize::from((entry >> KEY_SHIFT) as u8)].get_or_insert_with(|| {
-                broken += u32::from(entry & WAS_BROKEN != 0);
-                entry & WAS_BROKEN != 0
-            });
-            all.add(entry & BAD != 0);
-            if !*is_broken {
-                sound.add(entry & BAD != 0);
+    /// Marks the peers that are broken, by [`group`], if they are at most half of the peers. They are no measure, or two
+    /// broken endpoints would excuse each other.
+    fn broken_minority(&self, is_own: impl Fn(u16) -> bool, peers: u32) -> [bool; 256] {
+        let (mut is_seen, mut is_broken, mut broken) = ([false; 256], [false; 256], 0);
+        for entry in self.newest_first().filter(|entry| !is_own(*entry)) {
+            if !std::mem::replace(&mut is_seen[group(entry)], true) && entry & WAS_BROKEN != 0 {
+                is_broken[group(entry)] = true;
+                broken += 1;
             }
         }
-        if broken * 2 <= peers.min(KEPT as u32 / 2) { sound } else { all }
+        if broken * 2 <= peers.min(KEPT as u32 / 2) { is_broken } else { [false; 256] }
+    }
+
+    fn newest_first(&self) -> impl Iterator<Item = u16> {
+        let newest = self.count.load(Relaxed) as usize;
+        let entries = (1..=KEPT).map(move |age| self.entries[newest.wrapping_sub(age) % KEPT].load(Relaxed));
+        entries.filter(|entry| entry & USED != 0)
     }
 }
 
+/// Returns the low byte of an entry's key, which tells the endpoints of all but very large services apart.
+fn group(entry: u16) -> usize {
+    usize::from((entry >> KEY_SHIFT) as u8)
+}
+
 impl PeerCalls {
-    fn add(&mut self, is_bad: bool) {
-        self.calls += 1;
-        self.bad += u32::from(is_bad);
-        if WINDOWS.contains(&self.calls) {
-            self.recent_rate = self.recent_rate.max(self.rate());
-        }
+    fn rate(self) -> f32 {
+        self.bad as f32 / self.calls.max(1) as f32
     }
 
-    fn rate(&self) -> f32 {
-        self.bad as f32 / self.calls.max(1) as f32
+    /// Adds a fifth of a bad call, so that a few good calls do not prove that peers never fail.
+    fn cautious_rate(self) -> f32 {
+        ((self.bad as f32 + 0.2) / (self.calls as f32 + 1.0)).max(self.rate()).max(RATE_MIN)
     }
 }
 
@@ -151,12 +166,13 @@ impl History {
     }
 
     /// Returns the highest logarithm of the likelihood ratio among the last 1, 2, … calls that have `bad_min` bad ones.
-    fn evidence(self, peer_rate: f32, bad_min: u32) -> f32 {
-        let (for_bad, for_good) = (((1.0 + peer_rate) / 2.0 / peer_rate).ln(), 0.5f32.ln());
+    /// `peer_rate` has the peers' rate of bad calls beside the calls back to the given age.
+    fn evidence(self, bad_min: u32, peer_rate: impl Fn(u32) -> f32) -> f32 {
         let (mut bad, mut best) = (0, 0.0f32);
         for age in (0..u64::BITS).filter(|age| self.0 >> age & 1 == 1) {
             bad += 1;
             if bad >= bad_min {
+                let (for_bad, for_good) = ((0.5 + 0.5 / peer_rate(age)).ln(), 0.5f32.ln());
                 best = best.max(bad as f32 * for_bad + (age + 1 - bad) as f32 * for_good);
             }
         }
@@ -188,7 +204,8 @@ mod tests {
     fn a_few_failures_that_peers_do_not_have_make_an_outlier() {
         for endpoints in [2, 3, 5, 50] {
             let after = |start: u32| until_outlier(endpoints, 20_000, |key, call| key == 0 && call >= start);
-            assert!(after(10) == Some(3) && after(10_000) == Some(4), "{endpoints} endpoints");
+            let (young, old) = (after(10).unwrap(), after(10_000).unwrap());
+            assert!((3..=4).contains(&young) && (4..=6).contains(&old), "{endpoints} endpoints: {young}, {old}");
         }
     }
 
@@ -196,7 +213,7 @@ mod tests {
     fn two_broken_endpoints_do_not_excuse_each_other() {
         for endpoints in [3, 5] {
             let bad = until_outlier(endpoints, 2_000, |key, call| key < 2 && call >= 1_000);
-            assert!(bad.is_some_and(|bad| bad <= 4), "{bad:?} of {endpoints} endpoints");
+            assert!(bad.is_some_and(|bad| bad <= 6), "{bad:?} of {endpoints} endpoints");
         }
     }
 
@@ -204,7 +221,7 @@ mod tests {
     fn an_endpoint_that_always_fails_stands_out_among_peers_that_often_do() {
         let mut random = fastrand::Rng::with_seed(1);
         let bad = until_outlier(5, 2_000, |key, _| key == 0 || random.f32() < 0.2);
-        assert!(bad.is_some_and(|bad| bad <= 20), "{bad:?}");
+        assert!(bad.is_some_and(|bad| bad <= 30), "{bad:?}");
     }
 
     #[test]

@@ -15,6 +15,8 @@ pub(crate) struct ResponseTimes {
     last: AtomicU32,
     before_last: AtomicU32,
     mean: AtomicU32,
+    /// The mean distance of a sample from the mean.
+    deviation: AtomicU32,
     called_at: AtomicU64,
     /// The start of the first call since the last response.
     silent_since: AtomicU64,
@@ -77,12 +79,12 @@ impl ResponseTimes {
         self.floor().max(self.silence(now))
     }
 
-    /// Returns the time that a call may be expected to take; 0 before the first good response.
+    /// Returns the time that a call may well take, which is longer the more its calls differ; 0 before the first good response.
     #[inline]
     pub(crate) fn expected(&self, now: u64) -> u32 {
         match self.mean.load(Relaxed) {
             0 => 0,
-            mean => mean.max(self.at_least(now)),
+            mean => mean.saturating_add(self.deviation.load(Relaxed)).max(self.at_least(now)),
         }
     }
 
@@ -105,12 +107,15 @@ impl ResponseTimes {
     fn add(&self, took: u32) {
         let is_second = self.before_last.load(Relaxed) == 0;
         self.push(took);
-        let mean = match self.mean.load(Relaxed) {
-            // The first call also opened a connection.
-            first if first != 0 && is_second => first.min(took),
-            mean => moving_mean(mean, took),
+        let before = self.mean.load(Relaxed);
+        let (mean, deviation) = match before {
+            0 => (took, 0),
+            // The first call also opened a connection, so a long one says little.
+            first if is_second => (first.min(took.saturating_mul(2)).midpoint(took), first.abs_diff(took).min(took)),
+            _ => (moving_mean(before, took), moving_mean(self.deviation.load(Relaxed).max(1), before.abs_diff(took))),
         };
         self.mean.store(mean, Relaxed);
+        self.deviation.store(deviation, Relaxed);
     }
 
     fn push(&self, took: u32) {
@@ -145,7 +150,7 @@ mod tests {
         assert_eq!(after(&[10, 10, 900]).at_least(1), 10);
         assert_eq!(after(&[10, 800, 900]).at_least(1), 800);
         assert_eq!(after(&[800, 900, 10]).at_least(1), 10);
-        assert_eq!(after(&[900, 10]).expected(1), 10, "the first call does not stay in the mean");
+        assert_eq!(after(&[900, 10]).expected(1), 25, "the first call hardly counts");
     }
 
     #[test]

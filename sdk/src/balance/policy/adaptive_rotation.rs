@@ -22,9 +22,9 @@ const LATENCY_NOISE: f32 = 500.0;
 /// An endpoint that is up to so many times slower than a peer is about equally well.
 const SLOWER_MIN: f32 = 2.0;
 /// A higher ratio counts as this one, which bounds the time until the endpoint is tried again.
-const SLOWER_MAX: f32 = 10.0;
+const SLOWER_MAX: f32 = 6.0;
 /// The ratio is halved for each such time without a call, in microseconds.
-const HALF_LIFE: f32 = 5_000_000.0;
+const HALF_LIFE: f32 = 7_500_000.0;
 /// An endpoint with up to so many times the calls in flight of a peer, and one more, is about equally busy.
 const BUSIER_MIN: f32 = 1.5;
 
@@ -83,7 +83,7 @@ fn gives_way(set: &EndpointSet, position: usize, peer: usize, now: u64, luck: f3
         weight: set.weight_at(position) as f32,
     };
     let is_busier = busy(own, position).exceeds(busy(other, peer), BUSIER_MIN) && may_relieve(other, own, now);
-    is_busier || luck >= (SLOWER_MIN / slower(own, other, now)).powi(4)
+    is_busier || luck >= (SLOWER_MIN / slower(own, other, now)).powi(6)
 }
 
 /// Reports whether `helper` may take calls from a busier endpoint. It may be idle only because it fails fast, is avoided
