@@ -258,6 +258,8 @@ impl Checks {
                 self.shared.state.lock().outputs.remove(&key);
                 return Ok(());
             }
+            // A check begins as critical, so its first failure changes no status; operators need the reason at once.
+            Some(known) if known.output.is_empty() && status != CheckStatus::Passing => {}
             Some(known) if known.status == status => {
                 let wait = self.shared.settings.update_interval.mul_f64(0.5 + fastrand::f64());
                 self.shared.state.lock().outputs.put(key, output, Instant::now() + wait);

@@ -1,7 +1,7 @@
 //! The outputs of checks in reports.
 //!
-//! An agent writes a new output to the registry at once only together with a new status, and otherwise after minutes. It
-//! always knows the newest output of its own checks.
+//! An agent of Consul or of an earlier release writes even the first output of a failing check to the registry only after
+//! minutes. It always knows the newest output of its own checks.
 
 use std::collections::BTreeMap;
 
