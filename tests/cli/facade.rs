@@ -9,7 +9,7 @@ use callboard_tests::http::Http;
 use serde_json::Value;
 
 /// A change of an answer: its path, the place in its JSON (RFC 6901), and the new value there. The path `date` stands for
-/// the header `Date` of every answer, and an empty place for the whole answer.
+/// the header `Date` of every answer, and an empty place for the whole answer, which is 404 if it is null.
 pub(crate) type Change = (&'static str, &'static str, Value);
 
 /// The altered agent.
@@ -58,6 +58,7 @@ fn answer(mut stream: TcpStream, node: Http, changes: &Mutex<Vec<Change>>) -> io
             Value::String(text) if *changed == "date" => date = Some(text.clone()),
             // Metrics are no JSON.
             Value::String(text) if *changed == path && path == "/metrics" => body = text.clone().into_bytes(),
+            Value::Null if *changed == path && place.is_empty() => (status, body) = (404, Vec::new()),
             value if *changed == path => {
                 let mut answer = serde_json::from_slice(&body).unwrap_or_default();
                 set(&mut answer, place, value.clone());

@@ -11,6 +11,7 @@ mod doctor;
 mod exec;
 mod exit_codes;
 mod facade;
+mod failures;
 mod lock;
 mod mesh;
 mod migrate;

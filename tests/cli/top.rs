@@ -16,18 +16,23 @@ fn services_callers_and_ejections_are_listed() {
     assert!(run(&node, "top").stdout.starts_with("No calls were reported"));
     let summary = json!({"Caller": "web", "Process": "p", "PeriodMs": 5000, "Services": [
         {"Service": "cart", "Calls": 1000, "Durations": [0, 0, 0, 1000, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0]},
-        {"Service": "db", "Calls": 50, "Errors": 5,
-            "Endpoints": [{"ID": "db-1", "Node": "a", "Calls": 5, "Errors": 5, "Ejected": "connect"}]},
+        {"Service": "db", "Calls": 50, "Errors": 3, "Unanswered": 2,
+            "Endpoints": [{"ID": "db-1", "Node": "a", "Calls": 5, "Errors": 3, "Unanswered": 2, "Ejected": "connect"}]},
     ]});
     let rows = |line: &str| -> Vec<String> {
         let _ = node.http.put_json("/v1/traffic", &summary).ok();
         run(&node, line).stdout.lines().map(|row| row.split_whitespace().collect::<Vec<_>>().join(" ")).collect()
     };
-    let (cart, db) = ("cart 200 0% 3.8ms 5.0ms 0", "db 10.0 10.0% - - 1");
-    assert_eq!(rows("top"), ["210 calls/s, 1.0 errors/s", "", "SERVICE CALLS/S ERRORS P50 P99 EJECTED", cart, db]);
-    assert_eq!(rows("top -sort errors")[3..], [db, cart]);
+    let (cart, db) = ("cart 100% 200 0% 3.8ms 5.0ms 0", "db 90.0% 10.0 4.0% - - 1");
+    let problem = "db: 10% of calls fail (5 of 50, 2 unanswered); \
+        db-1 on a: 5 of 5 calls failed, 2 unanswered, ejected by web (no connection)";
+    let heading = "SERVICE SUCCESS CALLS/S UNANSWERED P50 P99 EJECTED";
+    assert_eq!(rows("top"), ["99.5% success, 210 calls/s, 1.0 errors/s", problem, "", heading, cart, db]);
+    for order in ["errors", "success"] {
+        assert_eq!(rows(&format!("top -sort {order}"))[4..], [db, cart]);
+    }
     let of_db = rows("top db");
-    assert_eq!([&of_db[3], &of_db[6]], [&format!("web {db}"), "db-1 a 1.0 100% web (no connection)"]);
+    assert_eq!([&of_db[4], &of_db[7]], [&format!("web {db}"), "db-1 a 0% 1.0 40.0% web (no connection)"]);
     assert_eq!(rows("top -caller other").len(), 1);
 }
 

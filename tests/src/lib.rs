@@ -18,6 +18,7 @@
 //! | `network` | a network namespace with a link that can be cut |
 //! | `disk` | a disk that can be made to hang |
 //! | `backend` | a small HTTP server as the target of checks |
+//! | `failing_service` | a service whose calls fail, and a sidecar that calls it |
 //! | `needs` | programs and packages that must be installed |
 //!
 //! It is blocking and uses the standard library only, because suites read sockets byte by byte.
@@ -30,6 +31,7 @@ pub mod conformance;
 pub mod description;
 pub mod disk;
 pub mod dns;
+pub mod failing_service;
 pub mod http;
 pub mod length;
 pub mod member;

@@ -53,6 +53,7 @@ mod session;
 mod sight;
 mod snapshot;
 mod status;
+mod success_rate;
 mod terminal;
 mod tls;
 mod top;

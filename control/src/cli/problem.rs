@@ -20,6 +20,8 @@ pub(super) enum Area {
     Cluster,
     /// Instances and their checks.
     Services,
+    /// The calls that SDKs and sidecars report.
+    Calls,
     /// The certificate of the contacted node.
     Tls,
     /// The authority of the service mesh.

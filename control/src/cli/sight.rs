@@ -48,6 +48,22 @@ impl Api {
     /// # Errors
     /// Only if the agent cannot be reached.
     pub(super) async fn look<T: DeserializeOwned>(&self, target: Target) -> Result<Sight<T>, Failure> {
+        Ok(self.look_with_status(target).await?.0)
+    }
+
+    /// As [`Self::look`], for a route that Consul and earlier releases lack; none from those.
+    ///
+    /// # Errors
+    /// Only if the agent cannot be reached.
+    pub(super) async fn look_if_known<T: DeserializeOwned>(&self, target: Target) -> Result<Option<Sight<T>>, Failure> {
+        let (seen, status) = self.look_with_status(target).await?;
+        Ok((status != Some(StatusCode::NOT_FOUND)).then_some(seen))
+    }
+
+    async fn look_with_status<T: DeserializeOwned>(
+        &self,
+        target: Target,
+    ) -> Result<(Sight<T>, Option<StatusCode>), Failure> {
         let target = self.full(target.flag("stale", true), false);
         let answer = match self.client.request_within(Method::GET, &target, Bytes::new(), PATIENCE).await {
             Ok(answer) => answer,
@@ -55,12 +71,12 @@ impl Api {
                 let failure = Failure::from(error);
                 return match failure.kind {
                     Kind::Unreachable => Err(failure),
-                    _ => Ok(Sight::Failed(failure.text)),
+                    _ => Ok((Sight::Failed(failure.text), None)),
                 };
             }
         };
         let text = || String::from_utf8_lossy(&answer.body).trim().to_owned();
-        Ok(match answer.status {
+        let seen = match answer.status {
             // The health of servers has the status 429 if one is unhealthy.
             status if status.is_success() || status == StatusCode::TOO_MANY_REQUESTS => match decode("", &answer) {
                 Ok(value) => Sight::Seen { value, is_filtered: answer.header(FILTERED_BY_ACLS) == Some("true") },
@@ -68,6 +84,7 @@ impl Api {
             },
             StatusCode::FORBIDDEN | StatusCode::UNAUTHORIZED => Sight::Denied(text()),
             _ => Sight::Failed(text()),
-        })
+        };
+        Ok((seen, Some(answer.status)))
     }
 }

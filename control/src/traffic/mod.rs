@@ -3,10 +3,13 @@
 //! The leader keeps the last summary of each process in memory. Nothing goes through the log: a new leader has the whole
 //! picture after one round of summaries. Time is an argument.
 
+mod counts;
+mod problem;
 mod report;
 mod table;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use problem::{CallProblem, cause_words};
 pub(crate) use report::{Figures, Selection, TrafficReport, report};
 pub(crate) use table::{TrafficTable, validate};

@@ -10,6 +10,8 @@ use callboard_proto::api::traffic::{
 use imbl::OrdMap;
 use tracing::warn;
 
+use super::counts::{Counts, LastCalls};
+
 /// The most memory of all summaries, in bytes.
 const SIZE_MAX: usize = 64 << 20;
 /// The most pairs of caller and service that stay listed without calls.
@@ -30,8 +32,8 @@ const FULL_FOR: Duration = Duration::from_secs(60);
 pub(crate) struct TrafficTable {
     /// By caller and process.
     pub(super) summaries: OrdMap<(String, String), Stored>,
-    /// When a caller last reported calls to a service.
-    pub(super) pairs: OrdMap<(String, String), Instant>,
+    /// By caller and service.
+    pub(super) pairs: OrdMap<(String, String), Pair>,
     /// When a summary was last refused for lack of memory, if that was lately.
     pub(super) full: Option<Instant>,
     size: usize,
@@ -43,6 +45,13 @@ pub(super) struct Stored {
     pub(super) summary: Arc<TrafficSummary>,
     size: usize,
     expires: Instant,
+}
+
+/// What is remembered of the calls of a caller to a service.
+#[derive(Debug, Clone)]
+pub(super) struct Pair {
+    pub(super) last: LastCalls,
+    reported: Instant,
 }
 
 /// Checks a summary.
@@ -85,7 +94,9 @@ impl TrafficTable {
         for calls in &summary.services {
             let pair = (summary.caller.clone(), calls.service.clone());
             if self.pairs.len() < PAIRS_MAX || self.pairs.contains_key(&pair) {
-                self.pairs.insert(pair, now);
+                let pair = self.pairs.entry(pair).or_insert_with(|| Pair { last: LastCalls::default(), reported: now });
+                pair.reported = now;
+                pair.last.push(Counts::new(calls.calls, calls.errors, calls.unanswered), now);
             }
         }
         // One summary may be lost.
@@ -115,8 +126,8 @@ impl TrafficTable {
         for (key, _) in self.summaries.clone().iter().filter(|(_, stored)| stored.expires <= now) {
             self.remove(key);
         }
-        for (pair, _) in self.pairs.clone().iter().filter(|(_, called)| **called + PAIR_KEPT <= now) {
-            self.pairs.remove(pair);
+        for (key, _) in self.pairs.clone().iter().filter(|(_, pair)| pair.reported + PAIR_KEPT <= now) {
+            self.pairs.remove(key);
         }
     }
 }

@@ -15,7 +15,8 @@ use crate::cli::output::write;
 /// Find out why something does not work, and what to do
 ///
 /// Examines the whole path: the connection to the agent, TLS, clocks, the token, DNS, quorum and gossip, the services and
-/// resources of the node. With SERVICE, it also connects to the ports of the service's instances, as its callers do.
+/// resources of the node, and the calls that SDKs and sidecars report. With SERVICE, it also connects to the ports of the
+/// service's instances, as its callers do.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Exit codes:

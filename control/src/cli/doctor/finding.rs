@@ -34,6 +34,8 @@ pub(super) enum Part {
     Cluster,
     /// The services of the node's agent, and its resources.
     Node,
+    /// The calls that SDKs and sidecars report.
+    Calls,
     /// The named service.
     Service,
 }

@@ -58,6 +58,7 @@ fn title(part: Part) -> &'static str {
         Part::Dns => "DNS",
         Part::Cluster => "Cluster",
         Part::Node => "Node",
+        Part::Calls => "Calls",
         Part::Service => "Service",
     }
 }

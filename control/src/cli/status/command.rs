@@ -13,14 +13,14 @@ use crate::cli::output::write;
 
 /// Show the health of the cluster on one screen
 ///
-/// Shows the leader, the servers and how far each is behind, the services that are not healthy, and everything that needs
-/// attention. Any node can be asked, also while there is no leader.
+/// Shows the leader, the servers and how far each is behind, the services that are not healthy or whose calls fail, and
+/// everything that needs attention. Any node can be asked, also while there is no leader.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Exit codes:
   0  nothing is critical; there may be warnings
   6  no agent answers
-  8  something is critical: no leader, a failed member, a critical check, an expired certificate
+  8  something is critical: no leader, a failed member, a critical check, failing calls, an expired certificate
   9  nothing critical was seen, but the token may not see everything
 
 Examples:

@@ -11,11 +11,13 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
+use super::calls;
 use crate::cli::certificate::{Certificate, presented};
 use crate::cli::check_output::fill_outputs;
 use crate::cli::client::{Api, ClientFlags, Target};
 use crate::cli::error::Failure;
 use crate::cli::sight::Sight;
+use crate::traffic::TrafficReport;
 
 /// How many requests run at the same time.
 const REQUESTS: usize = 8;
@@ -40,6 +42,8 @@ pub(super) struct Facts {
     pub(super) services: Sight<BTreeMap<String, Value>>,
     /// The instances of the services that have a check that does not pass.
     pub(super) unhealthy: BTreeMap<String, Sight<Vec<ServiceEntry>>>,
+    /// The calls between services; none without a leader that collects them.
+    pub(super) traffic: Option<Sight<TrafficReport>>,
     /// The roots of the service mesh.
     pub(super) roots: Sight<CaRoots>,
     /// The certificates that the contacted node presents, by address.
@@ -95,7 +99,7 @@ pub(super) async fn gather(flags: &ClientFlags) -> Result<Facts, Failure> {
     // An unreachable node fails here, once.
     let leader: Sight<String> = api.look(Target::new("/v1/status/leader")).await?;
     let has_leader = leader.value().is_some_and(|leader| !leader.is_empty());
-    let ((node, voters, members, services), (critical, warning), (servers, roots)) = tokio::try_join!(
+    let ((node, voters, members, services), (critical, warning), (servers, roots, traffic)) = tokio::try_join!(
         async {
             tokio::try_join!(
                 api.look(Target::new("/v1/agent/self")),
@@ -114,6 +118,7 @@ pub(super) async fn gather(flags: &ClientFlags) -> Result<Facts, Failure> {
             tokio::try_join!(
                 of_leader(&api, has_leader, "/v1/operator/autopilot/health"),
                 of_leader(&api, has_leader, "/v1/connect/ca/roots"),
+                async { if has_leader { calls::read(&api, REQUESTS).await } else { Ok(None) } },
             )
         },
     )?;
@@ -127,7 +132,7 @@ pub(super) async fn gather(flags: &ClientFlags) -> Result<Facts, Failure> {
     }
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs();
     let now = i64::try_from(now).unwrap_or(i64::MAX);
-    Ok(Facts { now, node, leader, voters, members, servers, checks, services, unhealthy, roots, certificates })
+    Ok(Facts { now, node, leader, voters, members, servers, checks, services, unhealthy, traffic, roots, certificates })
 }
 
 /// Reads what only the leader knows. Without one, a node waits for seconds before it says so.

@@ -5,6 +5,7 @@ use callboard_proto::api::health::{HealthCheck, ServiceEntry};
 use callboard_proto::api::operator::ServerHealth;
 use callboard_proto::check::{AggregatedStatus, NODE_MAINTENANCE, SERF_HEALTH, SERVICE_MAINTENANCE};
 
+use super::calls;
 use super::facts::{ALIVE, FAILED, Facts, Member};
 use super::report::{Report, Server, Service, Voters};
 use crate::cli::certificate::{Certificate, Validity};
@@ -23,6 +24,9 @@ pub(in crate::cli) fn judge(facts: &Facts) -> Report {
     members(&mut report, facts);
     leader(&mut report, facts);
     services(&mut report, facts);
+    if let Some(traffic) = &facts.traffic {
+        calls::judge(&mut report, traffic);
+    }
     checks(&mut report, facts);
     certificates(&mut report, facts);
     report.problems.sort_by_key(|problem| problem.severity);
@@ -268,6 +272,7 @@ mod tests {
             checks: [seen(json!([])), seen(json!([]))],
             services: seen(json!({"consul": [], "web": []})),
             unhealthy: [].into(),
+            traffic: None,
             roots: Sight::Failed("off".into()),
             certificates: Vec::new(),
         }

@@ -1,7 +1,9 @@
 //! `status`: the health of the cluster on one screen.
 //!
-//! `facts` reads them from any node, `judge` decides what needs attention, and `screen` prints it.
+//! `facts` reads them from any node, `judge` decides what needs attention, and `screen` prints it. `calls` reads and
+//! judges what SDKs and sidecars report.
 
+mod calls;
 mod command;
 mod facts;
 mod judge;
@@ -10,4 +12,4 @@ mod screen;
 
 pub(super) use command::{Status, examine, run};
 pub(super) use facts::Member;
-pub(super) use report::Report;
+pub(super) use report::{Calls, Report};

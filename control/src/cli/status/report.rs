@@ -4,6 +4,7 @@ use serde::Serialize;
 
 use crate::cli::problem::{Area, Problem, Severity};
 use crate::cli::sight::Sight;
+use crate::cli::success_rate::success_rate;
 
 /// The health of the cluster.
 #[derive(Debug, Default, Serialize)]
@@ -18,6 +19,8 @@ pub(in crate::cli) struct Report {
     pub(in crate::cli) servers: Vec<Server>,
     pub(in crate::cli) clients: Clients,
     pub(in crate::cli) services: Services,
+    /// None if the leader does not collect traffic summaries, or they cannot be read.
+    pub(in crate::cli) calls: Option<Calls>,
     /// The critical ones first.
     pub(in crate::cli) problems: Vec<Problem>,
     /// What the token may not see.
@@ -77,6 +80,24 @@ pub(in crate::cli) struct Service {
     pub(in crate::cli) instances: usize,
     /// How many instances callers use.
     pub(in crate::cli) usable: usize,
+}
+
+/// The calls that SDKs and sidecars report, to all services together.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(in crate::cli) struct Calls {
+    /// Calls a second.
+    pub(in crate::cli) rate: f64,
+    /// The share of them that failed or were unanswered.
+    pub(in crate::cli) error_share: f64,
+}
+
+impl Calls {
+    /// The success rate and the volume in words; none without calls.
+    pub(in crate::cli) fn text(&self) -> Option<String> {
+        let digits = usize::from(self.rate < 100.0);
+        Some(format!("{} success, {:.digits$} calls/s", success_rate(self.rate, self.error_share)?, self.rate))
+    }
 }
 
 #[derive(Debug, Serialize)]

@@ -1,6 +1,6 @@
 //! Prints the report for people.
 
-use super::report::Report;
+use super::report::{Calls, Report};
 use crate::cli::problem::Severity;
 use crate::cli::terminal::{Cell, Terminal, Tone};
 
@@ -90,15 +90,16 @@ fn summary(report: &Report, terminal: &Terminal) -> String {
         false => text,
     };
     let (clients, services) = (seen("members", clients), seen("services", services));
-    terminal.table(
-        0,
-        &[
-            vec!["Leader".into(), leader],
-            vec!["Quorum".into(), quorum.into()],
-            vec!["Clients".into(), clients.into()],
-            vec!["Services".into(), services.into()],
-        ],
-    )
+    let mut rows = vec![
+        vec!["Leader".into(), leader],
+        vec!["Quorum".into(), quorum.into()],
+        vec!["Clients".into(), clients.into()],
+        vec!["Services".into(), services.into()],
+    ];
+    if let Some(calls) = report.calls.as_ref().and_then(Calls::text) {
+        rows.push(vec!["Calls".into(), seen("calls", calls).into()]);
+    }
+    terminal.table(0, &rows)
 }
 
 /// Adds a table with a title, unless it has no rows.

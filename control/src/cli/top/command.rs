@@ -25,7 +25,7 @@ const FRESH: Duration = Duration::from_secs(3);
 const KEYS: &str = "q quit   c callers   sort: r rate  e errors  l latency  n name";
 const CTRL_C: u8 = 3;
 
-/// Show live rates, errors and latency of calls between services
+/// Show the live success rate, volume and latency of calls between services
 ///
 /// The figures are those that SDKs and sidecars report every five seconds. On a terminal the screen follows them until q is
 /// pressed; otherwise they are printed once.

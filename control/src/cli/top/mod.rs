@@ -1,4 +1,4 @@
-//! `top`: rates, errors and latency of calls, as SDKs and sidecars report them.
+//! `top`: success rate, volume and latency of calls, as SDKs and sidecars report them.
 
 mod command;
 mod display;

@@ -1,13 +1,15 @@
 //! The figures of `top` as text.
 
-use callboard_proto::api::traffic::EjectionCause;
 use clap::ValueEnum;
 
+use crate::cli::success_rate::success_rate;
 use crate::cli::terminal::{Cell, Terminal, Tone};
-use crate::traffic::{Figures, TrafficReport};
+use crate::traffic::{Figures, TrafficReport, cause_words};
 
-/// From this share of failed calls on, errors are red.
+/// From this share of failed calls on, the success rate is red.
 const ERRORS_BAD: f64 = 0.05;
+/// The maximum number of problems above the tables.
+const PROBLEMS_MAX: usize = 3;
 const NO_CALLS: &str = "No calls were reported in the last five minutes. SDKs and sidecars report theirs every five \
     seconds; with access control, their token needs service:write on their own service.";
 
@@ -16,7 +18,8 @@ const NO_CALLS: &str = "No calls were reported in the last five minutes. SDKs an
 pub(super) enum Order {
     /// Most calls first
     Rate,
-    /// Largest share of errors first
+    /// Lowest success rate first
+    #[value(alias = "success")]
     Errors,
     /// Highest 99th percentile first
     Latency,
@@ -40,14 +43,13 @@ pub(super) struct View {
     pub(super) lines: usize,
 }
 
-/// Formats the totals, the services or their callers, and the endpoints if there are any.
+/// Formats the totals, the problems, the services or their callers, and the endpoints if there are any.
 pub(super) fn screen(Reading { report, filtered }: &Reading, view: View, terminal: &Terminal) -> String {
-    let calls: f64 = report.services.iter().map(|row| row.rate).sum();
-    let failed: f64 = report.services.iter().map(|row| row.rate * row.error_share).sum();
     let mut out = match report.services.is_empty() {
         true => terminal.wrap(0, NO_CALLS),
-        false => terminal.paint(Tone::Strong, &format!("{} calls/s, {} errors/s", number(calls), number(failed))),
+        false => terminal.paint(Tone::Strong, &totals(report)),
     } + "\n";
+    out += &problems(report, terminal);
     for (applies, note) in [
         (*filtered, "Some calls are left out: the token may not read them."),
         (report.incomplete, "Some calls are missing: a summary or the leader's table is full."),
@@ -70,6 +72,25 @@ pub(super) fn screen(Reading { report, filtered }: &Reading, view: View, termina
     out
 }
 
+fn totals(report: &TrafficReport) -> String {
+    let (rate, error_share) = report.total();
+    let success = success_rate(rate, error_share).map(|success| format!("{success} success, "));
+    format!("{}{} calls/s, {} errors/s", success.unwrap_or_default(), number(rate), number(rate * error_share))
+}
+
+fn problems(report: &TrafficReport, terminal: &Terminal) -> String {
+    let (problems, mut out) = (report.problems.as_deref().unwrap_or_default(), String::new());
+    for problem in problems.iter().take(PROBLEMS_MAX) {
+        let text = terminal.wrap(2, &format!("{}: {}", problem.service, problem.sentence()));
+        out += &(terminal.paint(if problem.critical { Tone::Bad } else { Tone::Warning }, &text) + "\n");
+    }
+    if problems.len() > PROBLEMS_MAX {
+        let text = format!("{} more with problems; callboard status lists them", problems.len() - PROBLEMS_MAX);
+        out += &(terminal.paint(Tone::Faint, &text) + "\n");
+    }
+    out
+}
+
 fn services(report: &TrafficReport, view: View) -> Vec<Vec<Cell>> {
     let mut sorted: Vec<&Figures> = if view.by_caller { &report.edges } else { &report.services }.iter().collect();
     let key = |row: &Figures| match view.order {
@@ -80,13 +101,15 @@ fn services(report: &TrafficReport, view: View) -> Vec<Vec<Cell>> {
         Order::Name => 0.0,
     };
     sorted.sort_by(|a, b| key(b).total_cmp(&key(a)));
-    let mut rows = vec![heading(&["CALLER", "SERVICE", "CALLS/S", " ERRORS", "    P50", "    P99", "EJECTED"])];
+    let labels = ["CALLER", "SERVICE", "SUCCESS", "CALLS/S", "UNANSWERED", "    P50", "    P99", "EJECTED"];
+    let mut rows = vec![heading(&labels)];
     for row in sorted {
         rows.push(vec![
             row.caller.as_str().into(),
             row.service.as_str().into(),
+            success(row.rate, row.error_share),
             right(Tone::Plain, &number(row.rate)),
-            errors(row.error_share),
+            unanswered(row.unanswered_share),
             latency(row.p50_ms),
             latency(row.p99_ms),
             Cell::new(if row.ejected > 0 { Tone::Warning } else { Tone::Faint }, row.ejected.to_string()),
@@ -95,32 +118,26 @@ fn services(report: &TrafficReport, view: View) -> Vec<Vec<Cell>> {
     rows.into_iter().map(|mut row| row.split_off(usize::from(!view.by_caller))).collect()
 }
 
-/// The ejected endpoints first.
+/// The ejected endpoints first, then by success rate.
 fn endpoints(report: &TrafficReport) -> Vec<Vec<Cell>> {
     let mut sorted: Vec<_> = report.endpoints.iter().collect();
-    sorted.sort_by_key(|row| row.ejections.is_empty());
-    let mut rows = vec![heading(&["INSTANCE", "NODE", "CALLS/S", " ERRORS", "EJECTED BY"])];
+    sorted.sort_by(|a, b| {
+        a.ejections.is_empty().cmp(&b.ejections.is_empty()).then(b.error_share.total_cmp(&a.error_share))
+    });
+    let mut rows = vec![heading(&["INSTANCE", "NODE", "SUCCESS", "CALLS/S", "UNANSWERED", "EJECTED BY"])];
     for row in sorted {
-        let by: Vec<String> = row.ejections.iter().map(|by| format!("{} ({})", by.caller, cause(by.cause))).collect();
+        let by: Vec<String> =
+            row.ejections.iter().map(|by| format!("{} ({})", by.caller, cause_words(by.cause))).collect();
         rows.push(vec![
             row.id.as_str().into(),
             row.node.as_str().into(),
+            success(row.rate, row.error_share),
             right(Tone::Plain, &number(row.rate)),
-            errors(row.error_share),
+            unanswered(row.unanswered_share),
             Cell::new(Tone::Warning, by.join(", ")),
         ]);
     }
     rows
-}
-
-fn cause(cause: EjectionCause) -> &'static str {
-    match cause {
-        EjectionCause::Connect => "no connection",
-        EjectionCause::Failures => "failures in a row",
-        EjectionCause::Outlier => "outlier",
-        EjectionCause::Peers => "reports of other clients",
-        _ => "unknown cause",
-    }
 }
 
 fn heading(labels: &[&str]) -> Vec<Cell> {
@@ -131,12 +148,17 @@ fn right(tone: Tone, text: &str) -> Cell {
     Cell::new(tone, format!("{text:>7}"))
 }
 
-fn errors(share: f64) -> Cell {
-    match share {
-        ..=0.0 => right(Tone::Faint, "0%"),
-        ..ERRORS_BAD => right(Tone::Warning, &format!("{}%", number(share * 100.0))),
-        _ => right(Tone::Bad, &format!("{}%", number(share * 100.0))),
+fn success(rate: f64, error_share: f64) -> Cell {
+    let Some(text) = success_rate(rate, error_share) else { return right(Tone::Faint, "-") };
+    match error_share {
+        ..=0.0 => right(Tone::Good, &text),
+        ..ERRORS_BAD => right(Tone::Warning, &text),
+        _ => right(Tone::Bad, &text),
     }
+}
+
+fn unanswered(share: f64) -> Cell {
+    Cell::new(if share > 0.0 { Tone::Warning } else { Tone::Faint }, format!("{:>9}%", number(share * 100.0)))
 }
 
 fn latency(ms: Option<f64>) -> Cell {

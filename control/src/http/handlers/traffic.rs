@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::decode::{Unknown, from_slice};
 use callboard_proto::api::traffic::{INTERVAL_MS, TrafficReceipt, TrafficSummary};
+use callboard_proto::{CheckStatus, InstanceId, NodeName};
 use http::Method;
 
 use crate::cluster;
@@ -13,6 +14,7 @@ use crate::http::reply::{Failure, Response, json, mark_filtered};
 use crate::http::request::{BODY_MAX, Call};
 use crate::http::route::{Route, get, put};
 use crate::http::route_schema::*;
+use crate::registry::Registry;
 use crate::traffic::{Selection, TrafficReport, report, validate};
 
 /// How long the leader may take; after that the next summary is nearly due.
@@ -43,14 +45,23 @@ async fn read(call: &mut Call<'_>) -> Result<Response, Failure> {
         return ask_leader(call, Method::GET).await;
     }
     let access = call.access()?;
-    let table = call.api.traffic.lock().at(Instant::now());
+    let (now, registry) = (Instant::now(), call.api.cluster.registry());
+    let table = call.api.traffic.lock().at(now);
     let selection = Selection { caller: call.params.filled("caller"), service: call.params.filled("service") };
-    let report = report(&table, selection, |resource, name| access.allows(resource, name, Level::Read));
+    let may_read = |resource, name: &str| access.allows(resource, name, Level::Read);
+    let report = report(&table, selection, now, may_read, |node, id| is_critical(&registry, node, id));
     let mut response = json(&report, call.pretty());
     if access.left_out() {
         mark_filtered(&mut response);
     }
     Ok(response)
+}
+
+/// Whether an instance or its node has a critical check, as maintenance is one.
+fn is_critical(registry: &Registry, node: &str, id: &str) -> bool {
+    let (Ok(node), Ok(id)) = (NodeName::parse(node), InstanceId::parse(id)) else { return false };
+    let mut checks = registry.checks_of(&node, &id).chain(registry.checks_of(&node, &InstanceId::none()));
+    checks.any(|check| check.status == CheckStatus::Critical)
 }
 
 async fn write(call: &mut Call<'_>) -> Result<Response, Failure> {

@@ -1,6 +1,7 @@
 //! Decides what is wrong and what to do. Pure.
 
 mod access;
+mod calls;
 mod cluster;
 mod connection;
 mod node;
@@ -22,6 +23,7 @@ pub(super) fn judge(facts: &Facts) -> Findings {
     }
     if let Some(report) = &facts.cluster {
         cluster::judge(&mut findings, report, &facts.servers);
+        calls::judge(&mut findings, report, facts.service.as_ref().map(|service| service.name.as_str()));
     }
     if let Some(node) = &facts.node {
         node::judge(&mut findings, node);
