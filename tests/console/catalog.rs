@@ -1,5 +1,6 @@
 //! The frame of the console, and the pages of services and nodes.
 
+use callboard_tests::failing_service::FailingService;
 use callboard_tests::node::Node;
 use serde_json::json;
 
@@ -8,6 +9,13 @@ use crate::harness::run;
 #[test]
 fn services_and_nodes_are_shown_and_found() {
     run("pages.mjs", Node::dev(), &[]);
+}
+
+#[test]
+fn pages_lead_with_the_success_rate_and_name_failing_instances() {
+    let node = Node::dev();
+    let _service = FailingService::start(node.http);
+    run("failures.mjs", node, &[]);
 }
 
 #[test]

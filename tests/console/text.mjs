@@ -21,9 +21,9 @@ const START = { position: { x: 4, y: 8 } };
 
 await drive(async (page) => {
   const wide = () => page.evaluate(() => document.documentElement.scrollWidth > innerWidth);
-  const check = async (path) => {
+  const check = async (path, text = "onerror") => {
     await page.goto(`${node}/ui/dc1/${path}`);
-    await page.getByText("onerror").filter({ visible: true }).first().waitFor();
+    await page.getByText(text).filter({ visible: true }).first().waitFor();
     assert.equal(await page.locator("main img, main b").count(), 0, `markup became elements in ${path}`);
     assert.ok(!(await page.title()).startsWith("owned"), path);
     assert.ok(!(await wide()), `${path} is too wide`);
@@ -33,7 +33,9 @@ await drive(async (page) => {
   await check("services/odd");
   await check("services/odd/checks");
   await check("events");
-  await api("PUT", "/v1/traffic", { Caller: MARKUP, Process: "p", PeriodMs: 5000, Services: [{ Service: "odd", Calls: 5, Endpoints: [{ ID: id, Node: "edge", Ejected: "connect" }] }] });
+  await api("PUT", "/v1/traffic", { Caller: MARKUP, Process: "p", PeriodMs: 5000, Services: [{ Service: "odd", Calls: 5, Endpoints: [{ ID: id, Node: "edge", Ejected: "connect" }, { ID: MARKUP, Node: "edge", Ejected: "connect" }] }] });
+  await check("overview", "ejected by <img");
+  await check("services/odd", "ejected by <img");
   await check("balance/odd");
   await check("topology");
   await check("services/odd/callers");

@@ -29,7 +29,7 @@ await drive(async (page, { expect }) => {
   const doomed = await until("a leader", leader);
   const follower = await harness(`address ${doomed === "n1" ? "n2" : "n1"}`);
   await page.goto(`${follower}/ui/dc1/topology`);
-  await page.getByRole("row", { name: /payments ledger .* 100 %/ }).waitFor();
+  await page.getByRole("row", { name: /payments ledger 0 %/ }).waitFor();
   await page.getByText(/^6 pairs/).waitFor();
   await accessible(page);
   await page.getByRole("button", { name: /^stock/ }).click();

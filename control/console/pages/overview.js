@@ -1,5 +1,5 @@
 // @ts-check
-// The first page: what needs attention, how much there is, and what changed last.
+// The first page: the success rate, what needs attention, how much there is, and what changed last.
 
 import { count, time } from "../lib/format.js";
 import { useData } from "../lib/live.js";
@@ -8,21 +8,26 @@ import { html, useMemo } from "../lib/ui.js";
 import { Icon } from "../parts/icon.js";
 import { Heading, Show } from "../parts/page.js";
 import { isMaintenance, rank, StatusBadge, StatusCounts } from "../parts/status.js";
+import { FailingInstances, figure, statusOf, successRate, total, Unmeasured, useTraffic } from "../parts/traffic.js";
 import { FirstService } from "./first-service.js";
 
 /** @typedef {import("../parts/status.js").Check} Check */
+/** @typedef {import("../parts/traffic.js").Problem} Problem */
+/** @typedef {import("../parts/traffic.js").Traffic} Traffic */
 /** @typedef {{ Name: string, Total: number, Passing: number, Warning: number, Critical: number }} Counts */
 /** @typedef {{ Nodes: Counts[], Services: Counts[], Checks: Counts[] }} Totals */
 
 export default function Overview() {
   const totals = useData("/v1/internal/ui/catalog-overview?stale", [["service"], ["node"]]);
+  const { traffic, error } = useTraffic();
   return html`<${Heading} title="Overview" />
     <${Show} data=${totals} what="the catalog">
       ${(/** @type {Totals} */ all) => html`<div class="stack">
-        <${Figures} all=${all} />
-        ${all.Services.every(({ Name }) => Name === "consul")
+        <${Figures} all=${all} traffic=${traffic} />
+        ${all.Services.every(({ Name }) => Name === "consul") && !traffic?.Problems?.length
           ? html`<${FirstService} />`
-          : html`<div class="overview-columns"><${Attention} services=${all.Services} /><${Recent} /></div>`}
+          : html`<div class="overview-columns"><${Attention} services=${all.Services} problems=${traffic?.Problems} /><${Recent} /></div>`}
+        <${Unmeasured} error=${error} />
       </div>`}
     <//>`;
 }
@@ -33,8 +38,18 @@ function sum(rows) {
   return { passing: add("Passing"), warning: add("Warning"), critical: add("Critical") };
 }
 
-/** @param {{ all: Totals }} props */
-function Figures({ all: { Services, Nodes, Checks } }) {
+/** @param {{ traffic?: Traffic }} props */
+function SuccessFigure({ traffic }) {
+  const all = total(traffic?.Services ?? []);
+  const problems = traffic?.Problems ?? [];
+  const below = problems.length
+    ? html`<${StatusBadge} status=${statusOf(problems[0])}>${count(problems.length, "service")} affected<//>`
+    : html`<span class="soft">${!traffic ? "Unknown" : all.Rate ? `of ${figure(all.Rate)} calls/s` : "No calls reported"}</span>`;
+  return html`<li class="lead"><a class="card" href=${link`topology`}><span class="soft">Success rate</span><strong>${successRate(all) || "–"}</strong>${below}</a></li>`;
+}
+
+/** @param {{ all: Totals, traffic?: Traffic }} props */
+function Figures({ all: { Services, Nodes, Checks }, traffic }) {
   const byService = Services.map((row) => ({ ...row, Critical: Number(row.Critical > 0), Warning: Number(!row.Critical && row.Warning > 0), Passing: Number(!row.Critical && !row.Warning) }));
   const figures = [
     { label: "Services", of: "service", href: link`services`, total: Services.length, counts: sum(byService) },
@@ -43,6 +58,7 @@ function Figures({ all: { Services, Nodes, Checks } }) {
     { label: "Checks", of: "check", href: link`nodes`, total: Checks.reduce((total, { Total }) => total + Total, 0), counts: sum(Checks) },
   ];
   return html`<ul class="figures">
+    <${SuccessFigure} traffic=${traffic} />
     ${figures.map(
       ({ label, of, href, total, counts }) =>
         html`<li key=${label}><a class="card" href=${href}><span class="soft">${label}</span><strong>${total.toLocaleString("en")}</strong><${StatusCounts} counts=${counts} of=${of} /></a></li>`,
@@ -54,19 +70,22 @@ function Figures({ all: { Services, Nodes, Checks } }) {
 const URGENT_MAX = 50;
 
 /**
- * @typedef {object} Urgent a service or node with checks that do not pass
+ * @typedef {object} Urgent a service or node with checks that do not pass, or a service whose calls fail
  * @property {string} name
  * @property {string} href
  * @property {string} status
  * @property {string} what
- * @property {string} message
+ * @property {number} weight the heaviest rows come first
+ * @property {string} [message]
+ * @property {Problem} [problem]
  */
 
-/** @param {{ services: Counts[] }} props */
-function Attention({ services }) {
+/** @param {{ services: Counts[], problems?: Problem[] }} props */
+function Attention({ services, problems }) {
   const critical = useData("/v1/health/state/critical?stale", [["service"], ["node"]]);
   const warning = useData("/v1/health/state/warning?stale", [["service"], ["node"]]);
-  const urgent = useMemo(() => (critical.value && warning.value ? rows([...critical.value, ...warning.value], services) : undefined), [critical.value, warning.value, services]);
+  const ofChecks = useMemo(() => (critical.value && warning.value ? rows([...critical.value, ...warning.value], services) : undefined), [critical.value, warning.value, services]);
+  const urgent = ofChecks && [...(problems ?? []).map(rowOfCalls), ...ofChecks].sort(byUrgency);
   return html`<section class="card">
     <h2>Needs attention</h2>
     ${urgent === undefined
@@ -75,10 +94,13 @@ function Attention({ services }) {
         ? html`<p class="calm"><${StatusBadge} status="passing">All checks pass<//></p>`
         : html`<ul class="urgent">
             ${urgent.slice(0, URGENT_MAX).map(
-              ({ name, href, status, what, message }) =>
-                html`<li key=${href}>
+              ({ name, href, status, what, message, problem }) =>
+                html`<li key=${problem ? `calls ${href}` : href}>
                   <${StatusBadge} status=${status} />
-                  <div><a href=${href}>${name}</a> <span class="soft">${what}</span><p class="soft message">${message}</p></div>
+                  <div>
+                    <a href=${href}>${name}</a> <span class="soft">${what}</span>
+                    ${problem ? html`<${FailingInstances} problem=${problem} max=${3} />` : html`<p class="soft message">${message}</p>`}
+                  </div>
                 </li>`,
             )}
           </ul>
@@ -86,8 +108,14 @@ function Attention({ services }) {
   </section>`;
 }
 
+/** @type {(a: Urgent, b: Urgent) => number} */
+const byUrgency = (a, b) => b.weight - a.weight || rank(b.status) - rank(a.status) || a.name.localeCompare(b.name);
+
+/** @type {(problem: Problem) => Urgent} */
+const rowOfCalls = (problem) => ({ name: problem.Service, href: link`services/${problem.Service}`, status: statusOf(problem), what: problem.Text, weight: problem.Critical ? 2 : 0, problem });
+
 /**
- * One row for each service or node, the worst first.
+ * One row for each service or node.
  * @param {Check[]} checks
  * @param {Counts[]} services
  * @returns {Urgent[]}
@@ -100,7 +128,7 @@ function rows(checks, services) {
     groups.set(key, [...(groups.get(key) ?? []), check]);
   }
   const totals = new Map(services.map((row) => [row.Name, row]));
-  const found = [...groups.entries()].map(([key, group]) => {
+  return [...groups.entries()].map(([key, group]) => {
     const [worst] = group.sort((a, b) => rank(b.Status) - rank(a.Status));
     const name = key.slice(1);
     const maintenance = group.every(isMaintenance);
@@ -111,7 +139,6 @@ function rows(checks, services) {
     const what = down ? "no usable instance" : maintenance ? `${count(group.length, "instance")} of ${Total} out of use` : Critical ? `${Critical} of ${count(Total, "instance")} critical` : count(group.length, "warning");
     return { name, href: link`services/${name}`, status: maintenance ? "maintenance" : worst.Status, what, message, weight: down ? 2 : 0 };
   });
-  return found.sort((a, b) => b.weight - a.weight || rank(b.status) - rank(a.status) || a.name.localeCompare(b.name));
 }
 
 /** @typedef {{ ID: number, Time: string, Kind: string, Action: string, Node?: string, Service?: string, ServiceID?: string, CheckID?: string, Name?: string, Output?: string }} Change */

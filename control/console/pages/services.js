@@ -10,15 +10,18 @@ import { html, useMemo } from "../lib/ui.js";
 import { Empty, Filter, Heading, Show } from "../parts/page.js";
 import { StatusBadge } from "../parts/status.js";
 import { Table } from "../parts/table.js";
+import { figure, successColumn, Unmeasured, useTraffic } from "../parts/traffic.js";
 import { FirstService } from "./first-service.js";
 
 /** @typedef {{ Name: string, Tags: string[], Nodes: string[], Kind?: string, InstanceCount: number }} Summary */
 /** @typedef {{ Name: string, Total: number, Passing: number, Warning: number, Critical: number }} Health instances by status */
-/** @typedef {Summary & Health & { urgency: number }} Service */
+/** @typedef {Summary & Health & { urgency: number, calls?: import("../parts/traffic.js").Edge }} Service */
 
 const STATUS = [
   { status: "critical", word: "Down" },
+  { status: "critical", word: "Failing" },
   { status: "critical", word: "Critical" },
+  { status: "warning", word: "Degraded" },
   { status: "warning", word: "Warning" },
   { status: "maintenance", word: "Maintenance" },
   { status: "passing", word: "Passing" },
@@ -28,10 +31,10 @@ const STATUS = [
  * The place in `STATUS`. Callers use instances that pass or warn; a service without any is down.
  * @param {Health} service
  * @param {number} maintained how many of the critical instances are in maintenance
+ * @param {import("../parts/traffic.js").Problem} [problem] of its calls
  */
-function urgency({ Total, Warning, Critical }, maintained) {
-  if (Critical === Total) return 0;
-  return Critical > maintained ? 1 : Warning ? 2 : Critical ? 3 : 4;
+function urgency({ Total, Warning, Critical }, maintained, problem) {
+  return [Critical === Total, problem?.Critical, Critical > maintained, problem, Warning, Critical, true].findIndex(Boolean);
 }
 
 /** The checks that stand for maintenance of an instance. */
@@ -40,6 +43,7 @@ const MAINTENANCE = url`/v1/health/state/critical?stale&filter=${'CheckID matche
 /** @type {import("../parts/table.js").Column<Service>[]} */
 const COLUMNS = [
   { key: "name", label: "Service", cell: ({ Name }) => Name, order: (a, b) => byName(a.Name, b.Name) },
+  successColumn((/** @type {Service} */ { calls }) => calls),
   {
     key: "status",
     label: "Status",
@@ -50,12 +54,13 @@ const COLUMNS = [
   {
     key: "usable",
     label: "Usable",
-    kind: "number",
+    kind: "number medium",
     width: "6rem",
     cell: ({ Total, Critical }) => html`${Total - Critical}<span class="soft"> of ${Total}</span>`,
     order: (a, b) => (a.Total - a.Critical) / a.Total - (b.Total - b.Critical) / b.Total || b.Total - a.Total,
   },
-  { key: "nodes", label: "Nodes", kind: "number medium", width: "6rem", cell: ({ Nodes }) => Nodes.length, order: (a, b) => a.Nodes.length - b.Nodes.length },
+  { key: "rate", label: "Calls/s", kind: "number medium", width: "6rem", cell: ({ calls }) => (calls ? figure(calls.Rate) : html`<span class="soft">–</span>`), order: (a, b) => (a.calls?.Rate ?? 0) - (b.calls?.Rate ?? 0) },
+  { key: "nodes", label: "Nodes", kind: "number wide", width: "6rem", cell: ({ Nodes }) => Nodes.length, order: (a, b) => a.Nodes.length - b.Nodes.length },
   { key: "tags", label: "Tags", kind: "medium", cell: ({ Tags, Kind }) => html`${Kind && html`<span class="tag strong">${Kind}</span>`}${Tags.map((tag) => html`<span key=${tag} class="tag">${tag}</span>`)}` },
 ];
 
@@ -64,6 +69,7 @@ export default function Services() {
   const health = useData("/v1/internal/ui/catalog-overview?stale", [["service"]]);
   const summaries = useData("/v1/internal/ui/services?stale", [["service"]]);
   const maintenance = useData(MAINTENANCE, [["service"]]);
+  const { traffic, error } = useTraffic();
   const [text, setText] = useQuery("filter");
   const terms = useMemo(() => parseFilter(text), [text]);
   const expression = metaExpression(terms, "ServiceMeta");
@@ -76,15 +82,18 @@ export default function Services() {
     /** @type {Map<string, number>} */
     const maintained = new Map();
     for (const { ServiceName } of maintenance.value ?? []) maintained.set(ServiceName, (maintained.get(ServiceName) ?? 0) + 1);
+    // Callers may spell a name in another case.
+    const calls = new Map(traffic?.Services.map((row) => [row.Service.toLowerCase(), row]));
+    const problems = new Map(traffic?.Problems?.map((row) => [row.Service.toLowerCase(), row]));
     return summaries.value.flatMap((/** @type {Summary} */ row) => {
-      const counts = byService.get(row.Name);
-      return counts ? [{ ...row, ...counts, urgency: urgency(counts, maintained.get(row.Name) ?? 0) }] : [];
+      const [counts, folded] = [byService.get(row.Name), row.Name.toLowerCase()];
+      return counts ? [{ ...row, ...counts, calls: calls.get(folded), urgency: urgency(counts, maintained.get(row.Name) ?? 0, problems.get(folded)) }] : [];
     });
-  }, [summaries.value, health.value, maintenance.value]);
+  }, [summaries.value, health.value, maintenance.value, traffic]);
   const rows = useMemo(
     () =>
       (all ?? []).filter((/** @type {Service} */ row) => {
-        const status = [STATUS[row.urgency].word, ...(row.Critical ? ["critical"] : []), ...(row.Warning ? ["warning"] : []), ...(row.Passing ? ["passing"] : [])];
+        const status = [...Object.values(STATUS[row.urgency]), ...(row.Critical ? ["critical"] : []), ...(row.Warning ? ["warning"] : []), ...(row.Passing ? ["passing"] : [])];
         return matches(terms, { text: [row.Name], tags: row.Tags, nodes: row.Nodes, status }) && (!expression || row.Name in (withMeta.value ?? {}));
       }),
     [all, text, withMeta.value],
@@ -106,6 +115,7 @@ export default function Services() {
               <//>`
             : html`<${FirstService} />`}
         ${all.length === 1 && all[0].Name === "consul" && !text && html`<${FirstService} />`}
+        <${Unmeasured} error=${error} />
       `}
     <//>`;
 }

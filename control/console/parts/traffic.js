@@ -1,17 +1,35 @@
 // @ts-check
-// The calls that SDKs and sidecars report: their figures as text, and as a table.
+// The calls that SDKs and sidecars report: their figures as text and as a table, and their problems.
 
 import { url } from "../lib/api.js";
-import { byName } from "../lib/format.js";
+import { byName, count } from "../lib/format.js";
+import { usePolled } from "../lib/poll.js";
 import { link } from "../lib/router.js";
 import { html } from "../lib/ui.js";
 import { Icon } from "./icon.js";
 import { StatusBadge } from "./status.js";
 import { Table } from "./table.js";
 
-/** @typedef {{ Caller: string, Service: string, Processes: number, Rate: number, ErrorShare: number, P50Ms: number | null, P99Ms: number | null, Ejected: number }} Edge */
+/** @typedef {{ Caller: string, Service: string, Processes: number, Rate: number, ErrorShare: number, UnansweredShare?: number, P50Ms: number | null, P99Ms: number | null, Ejected: number }} Edge */
 /** @typedef {{ ID: string, Node: string, Rate: number, ErrorShare: number, Ejections: { Caller: string, Cause: string, Processes: number }[] }} Endpoint */
-/** @typedef {{ Services: Edge[], Edges: Edge[], Endpoints: Endpoint[], Incomplete: boolean }} Traffic */
+/** @typedef {{ Service: string, Critical: boolean, Text: string, Instances: { ID: string, Node: string, Text: string }[], Omitted: number }} Problem */
+/** @typedef {{ Services: Edge[], Edges: Edge[], Endpoints: Endpoint[], Problems?: Problem[], Incomplete: boolean }} Traffic */
+/** @typedef {{ Rate: number, ErrorShare: number }} Rates */
+
+/**
+ * The traffic, for a page that also works without it. While it cannot be read there is none: old figures would look current.
+ * @param {string} [service]
+ * @returns {{ traffic?: Traffic, error: Error | null }}
+ */
+export function useTraffic(service) {
+  const { value, error } = usePolled(service ? url`/v1/traffic?service=${service}` : "/v1/traffic");
+  return { traffic: error ? undefined : value, error };
+}
+
+/** Says why a page has no success rates. @param {{ error: Error | null }} props */
+export function Unmeasured({ error }) {
+  return error && html`<p class="note"><${Icon} name="warning" /> The success rates cannot be read: ${error.message}</p>`;
+}
 
 /** A figure with about three digits. @param {number} value */
 export const figure = (value) => (!value ? "0" : value < 0.1 ? "<0.1" : value < 100 ? value.toFixed(1) : Math.round(value).toLocaleString("en"));
@@ -27,6 +45,48 @@ export function Errors({ share }) {
   return share ? html`<${StatusBadge} status=${toneOf(share)}>${figure(share * 100)} %<//>` : html`<span class="soft">0 %</span>`;
 }
 
+/** The rates of several services or pairs together. @param {Rates[]} rows */
+export function total(rows) {
+  const Rate = rows.reduce((sum, row) => sum + row.Rate, 0);
+  return { Rate, ErrorShare: Rate && rows.reduce((sum, row) => sum + row.Rate * row.ErrorShare, 0) / Rate };
+}
+
+/** The success rate; empty without calls. It is rounded down, so that 100 % means all. @param {Rates} [calls] */
+export function successRate(calls) {
+  if (!calls?.ErrorShare) return calls?.Rate ? "100 %" : "";
+  // The addend makes up for binary fractions: 1 - 0.07 is below 0.93.
+  return calls.ErrorShare >= 1 ? "0 %" : `${(Math.min(999, Math.floor((1 - calls.ErrorShare) * 1000 + 1e-6)) / 10).toFixed(1)} %`;
+}
+
+/** @param {{ of?: Rates }} props */
+export function Success({ of }) {
+  const text = successRate(of);
+  return of?.ErrorShare ? html`<${StatusBadge} status=${toneOf(of.ErrorShare)}>${text}<//>` : text || html`<span class="soft" title="No calls reported">–</span>`;
+}
+
+/**
+ * The column of the success rate. It sorts the lowest first, and rows without calls last.
+ * @template Row
+ * @param {(row: Row) => Rates | undefined} calls
+ * @returns {import("./table.js").Column<Row>}
+ */
+export function successColumn(calls) {
+  const key = (/** @type {Row} */ row) => calls(row)?.ErrorShare || (calls(row)?.Rate ? 0 : -1);
+  return { key: "success", label: "Success", kind: "number", width: "6.25rem", cell: (row) => html`<${Success} of=${calls(row)} />`, order: (a, b) => key(b) - key(a) };
+}
+
+/** @param {Problem} problem */
+export const statusOf = ({ Critical }) => (Critical ? "critical" : "warning");
+
+/** The instances of a problem, the worst first. @param {{ problem: Problem, max: number }} props */
+export function FailingInstances({ problem: { Service, Instances, Omitted }, max }) {
+  const shown = Instances.slice(0, max);
+  const more = Instances.length - shown.length + Omitted;
+  return html`${shown.map(
+    ({ ID, Node, Text }) => html`<p key=${`${Node} ${ID}`} class="soft message"><a href=${link`services/${Service}/instances/${Node}/${ID}`}>${ID}</a> on ${Node}: ${Text}</p>`,
+  )}${shown.length > 0 && more > 0 && html`<p class="soft">and ${count(more, "more instance")}</p>`}`;
+}
+
 /** @param {Edge} edge */
 export const edgeKey = ({ Caller, Service }) => JSON.stringify([Caller, Service]);
 
@@ -37,8 +97,16 @@ const laboratory = ({ Caller, Service }) => link`balance/${Service}` + url`?call
 const COLUMNS = [
   { key: "caller", label: "Caller", cell: ({ Caller }) => Caller, order: (a, b) => byName(a.Caller, b.Caller) },
   { key: "service", label: "Service", cell: ({ Service }) => html`<a href=${link`services/${Service}`}>${Service}</a>`, order: (a, b) => byName(a.Service, b.Service) },
+  successColumn((/** @type {Edge} */ edge) => edge),
   { key: "rate", label: "Calls/s", kind: "number medium", width: "6rem", cell: ({ Rate }) => figure(Rate), order: (a, b) => a.Rate - b.Rate },
-  { key: "errors", label: "Errors", kind: "number", width: "6.25rem", cell: ({ ErrorShare }) => html`<${Errors} share=${ErrorShare} />`, order: (a, b) => a.ErrorShare - b.ErrorShare },
+  {
+    key: "unanswered",
+    label: "Unanswered",
+    kind: "number wide",
+    width: "8rem",
+    cell: ({ UnansweredShare = 0 }) => html`<${Errors} share=${UnansweredShare} />`,
+    order: (a, b) => (a.UnansweredShare ?? 0) - (b.UnansweredShare ?? 0),
+  },
   { key: "p50", label: "Median", kind: "number medium", width: "6.5rem", cell: ({ P50Ms }) => latency(P50Ms), order: (a, b) => (a.P50Ms ?? 0) - (b.P50Ms ?? 0) },
   { key: "p99", label: "p99", kind: "number medium", width: "6.5rem", cell: ({ P99Ms }) => latency(P99Ms), order: (a, b) => (a.P99Ms ?? 0) - (b.P99Ms ?? 0) },
   {
@@ -57,6 +125,6 @@ const COLUMNS = [
  * @param {{ label: string, edges: Edge[], incomplete: boolean, without?: string }} props `without` is the key of a column
  */
 export function Calls({ label, edges, incomplete, without }) {
-  return html`<${Table} label=${label} rows=${edges} columns=${COLUMNS.filter(({ key }) => key !== without)} rowKey=${edgeKey} href=${laboratory} sort="-errors" />
+  return html`<${Table} label=${label} rows=${edges} columns=${COLUMNS.filter(({ key }) => key !== without)} rowKey=${edgeKey} href=${laboratory} sort="success" />
     ${incomplete && html`<p class="note"><${Icon} name="warning" /> Some calls are missing, because a summary or the leader's table is full.</p>`}`;
 }

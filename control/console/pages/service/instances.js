@@ -8,8 +8,11 @@ import { html, useMemo } from "../../lib/ui.js";
 import { Empty, Filter } from "../../parts/page.js";
 import { isMaintenance, rank, StatusBadge, worst } from "../../parts/status.js";
 import { Table } from "../../parts/table.js";
+import { successColumn } from "../../parts/traffic.js";
 
 /** @typedef {import("./service.js").Entry} Entry */
+/** @typedef {import("../../parts/traffic.js").Endpoint} Endpoint */
+/** @typedef {Entry & { calls?: Endpoint }} Row */
 
 /** @param {Entry} entry */
 export const addressOf = ({ Node, Service }) => Service.SocketPath || address(Service.Address || Node.Address, Service.Port);
@@ -22,33 +25,38 @@ function message({ Checks }) {
   return bad.length ? `${bad[0].Name || bad[0].CheckID}: ${bad[0].Output.trim()}` : "";
 }
 
-/** @type {import("../../parts/table.js").Column<Entry>[]} */
+/** Whether callers avoid an instance whose checks pass. @param {Row} row */
+const isEjected = ({ Checks, calls }) => Boolean(calls?.Ejections.length) && worst(Checks) === "passing";
+
+/** @type {import("../../parts/table.js").Column<Row>[]} */
 const COLUMNS = [
   { key: "id", label: "Instance", cell: ({ Service }) => Service.ID, order: (a, b) => byName(a.Service.ID, b.Service.ID) },
+  successColumn((/** @type {Row} */ { calls }) => calls),
   {
     key: "status",
     label: "Status",
     width: "8.5rem",
-    cell: ({ Checks }) => html`<${StatusBadge} status=${worst(Checks)} />`,
-    order: (a, b) => rank(worst(b.Checks)) - rank(worst(a.Checks)) || byName(a.Service.ID, b.Service.ID),
+    cell: (row) => (isEjected(row) ? html`<${StatusBadge} status="warning">Ejected<//>` : html`<${StatusBadge} status=${worst(row.Checks)} />`),
+    order: (a, b) => rank(worst(b.Checks)) - rank(worst(a.Checks)) || Number(isEjected(b)) - Number(isEjected(a)) || byName(a.Service.ID, b.Service.ID),
   },
   { key: "address", label: "Address", kind: "medium", width: "11.5rem", cell: (row) => html`<span class="mono">${addressOf(row)}</span>`, order: (a, b) => byName(addressOf(a), addressOf(b)) },
-  { key: "node", label: "Node", kind: "medium", width: "9rem", cell: ({ Node }) => html`<a href=${link`nodes/${Node.Node}`}>${Node.Node}</a>`, order: (a, b) => byName(a.Node.Node, b.Node.Node) },
+  { key: "node", label: "Node", kind: "wide", width: "9rem", cell: ({ Node }) => html`<a href=${link`nodes/${Node.Node}`}>${Node.Node}</a>`, order: (a, b) => byName(a.Node.Node, b.Node.Node) },
   { key: "weight", label: "Weight", kind: "number wide", width: "5.5rem", cell: ({ Service }) => Service.Weights.Passing, order: (a, b) => a.Service.Weights.Passing - b.Service.Weights.Passing },
-  { key: "tags", label: "Tags", kind: "wide", width: "12rem", cell: ({ Service }) => (Service.Tags ?? []).map((tag) => html`<span key=${tag} class="tag">${tag}</span>`) },
+  { key: "tags", label: "Tags", kind: "wide", width: "8rem", cell: ({ Service }) => (Service.Tags ?? []).map((tag) => html`<span key=${tag} class="tag">${tag}</span>`) },
   { key: "message", label: "Message", kind: "medium", cell: (row) => html`<span class="soft" title=${message(row)}>${message(row).slice(0, 200)}</span>` },
 ];
 
-/** @param {{ entries: Entry[], name: string }} props */
-export function Instances({ entries, name }) {
+/** @param {{ entries: Entry[], name: string, endpoints?: Endpoint[] }} props */
+export function Instances({ entries, name, endpoints }) {
   const [text, setText] = useQuery("filter");
   const rows = useMemo(() => {
     const terms = parseFilter(text);
-    return entries.filter((entry) => {
+    const calls = new Map(endpoints?.map((row) => [`${row.Node} ${row.ID}`, row]));
+    return entries.map((entry) => ({ ...entry, calls: calls.get(`${entry.Node.Node} ${entry.Service.ID}`) })).filter((entry) => {
       const { Node, Service, Checks } = entry;
-      return matches(terms, { text: [Service.ID, addressOf(entry)], tags: Service.Tags ?? [], nodes: [Node.Node], status: [worst(Checks)], meta: Service.Meta ?? {} });
+      return matches(terms, { text: [Service.ID, addressOf(entry)], tags: Service.Tags ?? [], nodes: [Node.Node], status: [worst(Checks), isEjected(entry) ? "ejected" : ""], meta: Service.Meta ?? {} });
     });
-  }, [entries, text]);
+  }, [entries, text, endpoints]);
   if (!entries.length) return html`<${Empty} icon="services" title="No instances">The service has none, or the token may not read them.<//>`;
   return html`<div class="tools">
       <${Filter} label="Filter instances" hint="ID, address, tag:v2, status:critical, node:n1, meta.zone=a" value=${text} change=${setText} />

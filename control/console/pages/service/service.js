@@ -1,5 +1,5 @@
 // @ts-check
-// A service: its instances, their checks, its routing rules and its callers.
+// A service: its success rate, its instances, their checks, its routing rules and its callers.
 
 import { url } from "../../lib/api.js";
 import { count } from "../../lib/format.js";
@@ -8,7 +8,8 @@ import { link } from "../../lib/router.js";
 import { html, useMemo } from "../../lib/ui.js";
 import { Checks } from "../../parts/checks.js";
 import { Empty, Heading, Show, Tabs } from "../../parts/page.js";
-import { StatusCounts, worst } from "../../parts/status.js";
+import { StatusBadge, StatusCounts, worst } from "../../parts/status.js";
+import { FailingInstances, figure, statusOf, Success, total, Unmeasured, useTraffic } from "../../parts/traffic.js";
 import { Callers } from "./callers.js";
 import { Instances } from "./instances.js";
 import { Routing } from "./routing.js";
@@ -27,6 +28,8 @@ export default function Service({ params: { name, tab } }) {
   const data = useData(url`/v1/health/service/${name}?stale`, [["service", name]]);
   /** @type {Entry[] | undefined} */
   const entries = data.value;
+  const { traffic, error } = useTraffic(name);
+  const [calls, problem] = [total(traffic?.Services ?? []), traffic?.Problems?.[0]];
   const counts = useMemo(() => {
     /** @type {Record<string, number>} */
     const counts = {};
@@ -36,7 +39,7 @@ export default function Service({ params: { name, tab } }) {
   const checks = useMemo(() => uniqueChecks(entries ?? []), [entries]);
   const failing = checks.filter(({ Status }) => Status !== "passing").length;
   const tabs = [
-    { key: "instances", label: html`Instances <span class="soft">${entries?.length}</span>`, show: () => html`<${Instances} entries=${entries} name=${name} />` },
+    { key: "instances", label: html`Instances <span class="soft">${entries?.length}</span>`, show: () => html`<${Instances} entries=${entries} name=${name} endpoints=${traffic?.Endpoints} />` },
     { key: "checks", label: failing ? `Checks, ${failing} failing` : "Checks", show: () => html`<${AllChecks} checks=${checks} />` },
     { key: "routing", label: "Routing", show: () => html`<${Routing} name=${name} />` },
     { key: "callers", label: "Callers", show: () => html`<${Callers} name=${name} />` },
@@ -44,11 +47,13 @@ export default function Service({ params: { name, tab } }) {
   return html`<${Heading}
       title=${name}
       up=${{ label: "Services", href: link`services` }}
-      facts=${entries && html`<span>${count(entries.length, "instance")}</span><${StatusCounts} counts=${counts} of="instance" />`}
+      facts=${entries && html`${calls.Rate > 0 && html`<span><${Success} of=${calls} /> success, ${figure(calls.Rate)} calls/s</span>`}<span>${count(entries.length, "instance")}</span><${StatusCounts} counts=${counts} of="instance" />`}
     />
+    ${problem && html`<section class="card call-problem" aria-label="Failing calls"><${StatusBadge} status=${statusOf(problem)}>${problem.Text}<//><${FailingInstances} problem=${problem} max=${5} /></section>`}
     <${Show} data=${data} what="this service">
       ${() => html`<${Tabs} tabs=${tabs} chosen=${tab === "topology" || tab === "intentions" ? "callers" : tab} href=${(/** @type {string} */ key) => link`services/${name}/` + key} />`}
-    <//>`;
+    <//>
+    <${Unmeasured} error=${error} />`;
 }
 
 /** Each instance repeats the checks of its node. @param {Entry[]} entries */

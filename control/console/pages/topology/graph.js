@@ -2,13 +2,16 @@
 // The picture of the calls: a button for each service, over lines that the table has in words.
 
 import { html } from "../../lib/ui.js";
-import { edgeKey, Errors, figure, latency, toneOf } from "../../parts/traffic.js";
+import { edgeKey, figure, latency, Success, toneOf } from "../../parts/traffic.js";
 import { BOX, layout } from "./layout.js";
 
 /** @typedef {import("../../parts/traffic.js").Edge} Edge */
 
 /** More lines than these cannot be told apart. */
 const LINES_MAX = 40;
+
+/** The volume, and the ejections or else the latency. @param {Edge} calls */
+const details = ({ Rate, Ejected, P99Ms }) => `${figure(Rate)}/s${Ejected ? ` · ${Ejected} ejected` : P99Ms === null ? "" : ` · p99 ${latency(P99Ms)}`}`;
 
 /** @param {{ edges: Edge[], services: Edge[], focus: string, choose: (name: string) => void }} props */
 export function Graph({ edges, services, focus, choose }) {
@@ -31,15 +34,15 @@ export function Graph({ edges, services, focus, choose }) {
         ${[...places].sort(([, a], [, b]) => a.x - b.x || a.y - b.y).map(([name, { x, y }]) => {
           const calls = services.find(({ Service }) => Service === name);
           const style = { left: `${x}px`, top: `${y - BOX.height / 2}px`, width: `${BOX.width}px`, height: `${BOX.height}px` };
-          return html`<button key=${name} type="button" class=${toneOf(calls?.ErrorShare ?? 0)} style=${style} aria-pressed=${name === focus} onClick=${() => choose(name === focus ? "" : name)}>
-            <strong>${name}</strong>${calls?.ErrorShare ? html`<${Errors} share=${calls.ErrorShare} />` : calls?.Ejected ? html`<span class="status warning">${calls.Ejected} ejected</span>` : null}
-            <small>${calls ? `${figure(calls.Rate)}/s${calls.P99Ms === null ? "" : ` · p99 ${latency(calls.P99Ms)}`}` : "No callers"}</small>
+          return html`<button key=${name} type="button" class=${toneOf(calls?.ErrorShare ?? 0) || (calls?.Ejected ? "warning" : "")} style=${style} aria-pressed=${name === focus} onClick=${() => choose(name === focus ? "" : name)}>
+            <strong>${name}</strong>${calls && html`<span class="rate"><${Success} of=${calls} /><span class="hidden"> success</span></span>`}
+            <small>${calls ? details(calls) : "No callers"}</small>
           </button>`;
         })}
       </div>
     </div>
     <figcaption class="soft">
-      ${between.length > drawn.length && `The ${drawn.length} of ${between.length} lines with most errors and calls. `}Thicker lines carry more calls. Press a service to see only its calls.
+      ${between.length > drawn.length && `The ${drawn.length} of ${between.length} lines with most errors and calls. `}Percentages are success rates. Thicker lines carry more calls. Press a service to see only its calls.
     </figcaption>
   </figure>`;
 }

@@ -7,7 +7,7 @@ import { usePolled } from "../../lib/poll.js";
 import { link, useQuery } from "../../lib/router.js";
 import { html } from "../../lib/ui.js";
 import { Empty, Filter, Heading, Show } from "../../parts/page.js";
-import { Calls, figure, toneOf } from "../../parts/traffic.js";
+import { Calls, figure, successRate, toneOf, total } from "../../parts/traffic.js";
 import { Graph } from "./graph.js";
 
 /** @typedef {import("../../parts/traffic.js").Traffic} Traffic */
@@ -31,10 +31,11 @@ function Reported({ traffic: { Edges, Services, Incomplete } }) {
   const edges = Edges.filter(({ Caller, Service, ErrorShare }) => {
     return [Caller, Service, ""].includes(focus) && matches(terms, { text: [Caller, Service], status: [toneOf(ErrorShare) || "passing"] });
   });
+  const all = total(edges);
   return html`<div class="tools">
       <${Filter} label="Filter calls" hint="Name, -name, status:critical" value=${text} change=${setText} />
       ${focus && html`<span class="text">Calls to and from <a href=${link`services/${focus}`}>${focus}</a></span><button type="button" class="button" onClick=${() => setFocus("")}>Show all</button>`}
-      <span class="soft">${text || focus ? `${edges.length} of ` : ""}${count(Edges.length, "pair")}, ${figure(edges.reduce((sum, { Rate }) => sum + Rate, 0))} calls/s</span>
+      <span class="soft">${text || focus ? `${edges.length} of ` : ""}${count(Edges.length, "pair")}, ${all.Rate > 0 && `${successRate(all)} success, `}${figure(all.Rate)} calls/s</span>
     </div>
     <${Graph} edges=${edges} services=${Services} focus=${focus} choose=${setFocus} />
     ${edges.length ? html`<${Calls} label="Calls" edges=${edges} incomplete=${Incomplete} />` : html`<${Empty} icon="search" title="No calls match" />`}`;
