@@ -135,14 +135,17 @@ fn sidecar_pair_calls_both_ways() {
 
 /// The demo of the README, shortened. It starts its own control node and checks its own result.
 #[test]
-fn demo_has_no_failed_call() {
+fn demo_shows_traffic_leaving_and_returning_without_a_failed_call() {
     let mut command = Command::new(binaries::example("demo"));
     // Without `CARGO` it uses the programs in its own folder, which are already built.
-    command.args(["--for", "8s"]).env_remove("CARGO");
+    command.args(["--for", "20s"]).env_remove("CARGO");
     let mut process = Process::start(&mut command);
     let status = process.wait(LIMIT);
     assert!(status.success(), "{status}\n{}{}", process.stdout(), process.stderr());
-    for line in process.stdout().lines().rev().take(12) {
+    for event in ["left hello-b", "returned to hello-b", "left hello-c", "returned to hello-c"] {
+        assert!(process.stdout().contains(&format!("traffic has {event}")), "{event}:\n{}", process.stdout());
+    }
+    for line in process.stdout().lines().skip_while(|line| !line.starts_with("calls made")) {
         println!("figure: demo: {line}");
     }
 }

@@ -1,14 +1,16 @@
 //! The callers: several for the SDK and for the sidecar, each with one call at a time at a steady rate.
 //!
-//! A failed call is one that failed after the retries of the SDK or the sidecar. `tally` counts the calls.
+//! The calls are idempotent, so the SDK and the sidecar repeat them at another instance after a 500 or a try that takes too
+//! long. A failed call is one that failed after these retries. `tally` counts the calls.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use callboard::balance::Policy;
+use callboard::call::{HttpSettings, RetryPolicy};
 use callboard::tower::HttpService;
-use http::{Request, Response, StatusCode};
+use http::{Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Empty};
 use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper_util::rt::TokioIo;
@@ -19,12 +21,25 @@ use tokio_util::sync::CancellationToken;
 use tower::ServiceExt;
 
 use crate::Error;
-use crate::instance::HEADER;
+use crate::instance::{BY_SDK, HEADER};
 use crate::stage::{Open, SERVICE};
 use crate::tally::{Tally, Way};
 
 /// The time limit of a call; exceeding it counts as a failure.
 const CALL_LIMIT: Duration = Duration::from_secs(10);
+
+/// The time limit of one try.
+const TRY_LIMIT: Duration = Duration::from_millis(500);
+/// The tries of a call: enough for every broken instance, and for a machine that stalls.
+const TRIES: usize = 8;
+/// The status after which a call is repeated.
+const REPEATED: u16 = 500;
+
+/// The configuration by which the sidecar repeats calls as the SDK does.
+pub(crate) fn sidecar_configuration() -> serde_json::Value {
+    let try_timeout = format!("{}ms", TRY_LIMIT.as_millis());
+    serde_json::json!({"calls": {"attempts": TRIES, "retry_statuses": [REPEATED], "try_timeout": try_timeout}})
+}
 
 /// Starts the callers. After `stop`, each finishes its present call.
 pub(crate) fn start(
@@ -34,7 +49,14 @@ pub(crate) fn start(
     tally: &Arc<Tally>,
     stop: &CancellationToken,
 ) -> Result<JoinSet<()>, Error> {
-    let sdk = open.client.http(SERVICE, Policy::default())?;
+    let retry = RetryPolicy {
+        attempts_max: TRIES,
+        on_statuses: vec![REPEATED],
+        per_try_timeout: Some(TRY_LIMIT),
+        ..RetryPolicy::default()
+    };
+    let settings = HttpSettings { retry, ..HttpSettings::default() };
+    let sdk = open.client.http_with(SERVICE, Policy::default(), settings, Arc::default())?;
     let mut tasks = JoinSet::new();
     for caller in 0..callers {
         // Spread over the interval, so that the load is even.
@@ -77,7 +99,8 @@ impl Caller {
     async fn call(&mut self) -> Result<String, Error> {
         match self {
             Caller::Sdk(service) => {
-                let answer = service.clone().oneshot(Request::get("/").body(Empty::new())?).await?;
+                let answer =
+                    service.clone().oneshot(Request::get("/").header(BY_SDK, "true").body(Empty::new())?).await?;
                 let (head, body) = answer.into_parts();
                 body.collect().await?;
                 who(&Response::from_parts(head, ()))
@@ -106,8 +129,12 @@ impl Plain {
         Self { address: address.to_owned(), connection: None }
     }
 
-    /// Sends a GET request, on the connection of the previous call if it is still open.
     pub(crate) async fn get(&mut self, path: &str) -> Result<(Response<()>, Bytes), Error> {
+        self.send(Method::GET, path).await
+    }
+
+    /// Sends a request without a body, on the connection of the previous call if it is still open.
+    pub(crate) async fn send(&mut self, method: Method, path: &str) -> Result<(Response<()>, Bytes), Error> {
         let mut kept = self.connection.take();
         if let Some(sender) = &mut kept
             && sender.ready().await.is_err()
@@ -123,7 +150,7 @@ impl Plain {
                 sender
             }
         };
-        let request = Request::get(path).header("host", &self.address).body(Empty::new())?;
+        let request = Request::builder().method(method).uri(path).header("host", &self.address).body(Empty::new())?;
         let (head, body) = sender.send_request(request).await?.into_parts();
         let body = body.collect().await?.to_bytes();
         self.connection = Some(sender);

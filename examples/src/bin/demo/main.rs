@@ -1,12 +1,15 @@
-//! The demo (`cargo demo`): a control node, three instances and a sidecar under constant load; one instance is killed,
-//! another one joins, and failed calls are counted.
+//! The demo (`cargo demo`): a control node, five instances and a sidecar under constant load. One instance is killed, one
+//! answers 500, one hangs, another one joins, and failed calls are counted.
 //!
 //! This file parses the command line; `play` defines the sequence of events, `stage` manages the processes, `load`
-//! makes the calls, `tally` counts them, `dead` observes the killed instance, and `screen` prints.
+//! makes the calls, `tally` counts them, `meter` counts their attempts at the instances, `dead` observes the killed
+//! instance, `fault` the broken ones, and `screen` prints.
 
 mod dead;
+mod fault;
 mod instance;
 mod load;
+mod meter;
 mod play;
 mod programs;
 mod screen;
@@ -25,12 +28,13 @@ use crate::stage::Stage;
 /// An error that ends the demo.
 type Error = Box<dyn std::error::Error + Send + Sync>;
 
-/// Runs a control node, three instances of a service and a sidecar, and calls the service through the SDK and through
-/// the sidecar. Kills one instance after a third of the time, and adds another one after two thirds.
+/// Runs a control node, five instances of a service and a sidecar, and calls the service through the SDK and through
+/// the sidecar. One instance is killed, one answers 500 for a while, one hangs for a while, and another one joins.
+/// Exits with 0 if no call failed after its retries.
 #[derive(Debug, Parser)]
 #[command(name = "demo")]
 struct Flags {
-    /// How long to make calls, such as 30s; until Ctrl-C if not set
+    /// How long to make calls, such as 30s, and up to 15s more until traffic has returned; until Ctrl-C if not set
     #[arg(long = "for", value_name = "TIME", value_parser = time)]
     run_for: Option<Duration>,
     /// The number of callers for the SDK and for the sidecar each

@@ -1,110 +1,178 @@
-//! The sequence of events: constant calls; one instance is killed after a third of the time, another one joins after
-//! two thirds.
+//! The sequence of events under constant calls: one instance is killed, one answers 500 for a while, one hangs for a
+//! while, and a new one joins.
 
-use std::future::{Future, pending};
+use std::future::Future;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use callboard::endpoint::Health;
-use tokio::time::{MissedTickBehavior, interval, sleep_until};
+use tokio::time::{MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 
 use crate::dead::Dead;
+use crate::fault::{Arrivals, Fault};
+use crate::instance::Behavior;
+use crate::meter::Meter;
 use crate::screen::{Joined, Report, RowShown, Screen};
-use crate::stage::{FIRST, NEW, Open, Stage};
+use crate::stage::{FAILING, FIRST, HANGING, HEALTHY, KILLED, NEW, Open, Stage};
 use crate::tally::{Counts, Tally};
 use crate::{Error, Flags, load};
 
-/// The times of the two events if the demo runs until Ctrl-C.
-const EVENTS_OPEN_ENDED: [Duration; 2] = [Duration::from_secs(10), Duration::from_secs(20)];
+/// The events, each at a percentage of the time.
+const SCRIPT: [(u32, Event); 6] = [
+    (10, Event::Kill),
+    (20, Event::Break(FAILING, Behavior::Fails)),
+    (35, Event::Recover(FAILING)),
+    (40, Event::Break(HANGING, Behavior::Hangs)),
+    (55, Event::Recover(HANGING)),
+    (80, Event::Join),
+];
+/// The time of the script if the demo runs until Ctrl-C.
+const OPEN_ENDED: Duration = Duration::from_secs(40);
+/// How long the demo goes on after its time while traffic has not returned to a recovered instance.
+const OVERTIME: Duration = Duration::from_secs(15);
+/// The interval between two measurements.
+const TICK: Duration = Duration::from_millis(100);
+
+#[derive(Debug, Clone, Copy)]
+enum Event {
+    Kill,
+    Break(&'static str, Behavior),
+    Recover(&'static str),
+    Join,
+}
+
+/// What has happened so far.
+struct Play<'a> {
+    stage: &'a mut Stage,
+    open: Open,
+    screen: Screen,
+    meter: Meter,
+    stop: CancellationToken,
+    dead: Option<Dead>,
+    faults: Vec<Fault>,
+    joined: Option<Joined>,
+}
 
 /// Runs until the time is over or `told` completes. Returns whether no call failed.
 pub(crate) async fn run(stage: &mut Stage, flags: &Flags, told: impl Future<Output = ()>) -> Result<bool, Error> {
     let open = stage.ways()?;
-    let mut screen = Screen::new(&open.control, flags.run_for);
+    let (screen, mut meter) = (Screen::new(&open.control, flags.run_for), Meter::default());
+    open.instances.iter().for_each(|(id, address)| meter.add(id, address));
     let tally = Arc::new(Tally::default());
     let stop = CancellationToken::new();
     let _stop_on_error = stop.clone().drop_guard();
     let mut callers = load::start(&open, flags.callers, flags.every, &tally, &stop)?;
+    let mut play = Play { stage, open, screen, meter, stop, dead: None, faults: Vec::new(), joined: None };
 
-    let started = Instant::now();
-    let events = flags.run_for.map_or(EVENTS_OPEN_ENDED, |time| [time / 3, time * 2 / 3]);
-    let (mut dead, mut joined) = (None, None);
-    let mut tick = interval(screen.pace());
+    let (started, length) = (Instant::now(), flags.run_for.unwrap_or(OPEN_ENDED));
+    let mut script = SCRIPT.into_iter().peekable();
+    let mut tick = interval(TICK);
     tick.set_missed_tick_behavior(MissedTickBehavior::Skip);
     let mut told = pin!(told);
-    let mut over = pin!(async {
-        match flags.run_for {
-            Some(time) => sleep_until((started + time).into()).await,
-            None => pending().await,
-        }
-    });
     loop {
         tokio::select! {
             () = &mut told => break,
-            () = &mut over => break,
-            () = sleep_until((started + events[0]).into()), if dead.is_none() => {
-                dead = Some(kill(stage, &open, &stop).await?);
-                screen.say(&format!("{} was killed with SIGKILL", FIRST[0]))?;
-            }
-            () = sleep_until((started + events[1]).into()), if joined.is_none() => {
-                let begun = Instant::now();
-                stage.instance(NEW, &open.control).await?;
-                joined = Some(Joined { begun, registered: Instant::now() });
-                screen.say(&format!("{NEW} has joined"))?;
-            }
-            _ = tick.tick() => {
-                alive(stage)?;
-                screen.draw(started.elapsed(), &rows(stage, &open, &tally.counts()), &tally.counts())?;
-            }
+            _ = tick.tick() => play.measure().await?,
+        }
+        let ran = started.elapsed();
+        let overtime = if play.faults.iter().any(Fault::awaits_traffic) { OVERTIME } else { Duration::ZERO };
+        if flags.run_for.is_some_and(|time| ran >= time + overtime) {
+            break;
+        }
+        if play.screen.is_due(ran) {
+            play.draw(ran, &tally.counts())?;
+        }
+        while let Some((_, event)) = script.next_if(|(percent, _)| ran >= length / 100 * *percent) {
+            play.perform(event).await?;
         }
     }
 
     let ran_for = started.elapsed();
-    stop.cancel();
+    play.stop.cancel();
     while callers.join_next().await.is_some() {}
     let counts = tally.counts();
-    screen.draw(ran_for, &rows(stage, &open, &counts), &counts)?;
-    let afterlife = dead.map(|dead| dead.seen());
-    screen.report(&Report { ran_for, counts: &counts, afterlife, joined })?;
+    play.draw(ran_for, &counts)?;
+    let afterlife = play.dead.map(|dead| dead.seen());
+    play.screen.report(&Report { ran_for, counts: &counts, afterlife, faults: &play.faults, joined: play.joined })?;
     Ok(counts.failed_in_all() == 0 && counts.made.iter().all(|made| *made > 0))
 }
 
-async fn kill(stage: &mut Stage, open: &Open, stop: &CancellationToken) -> Result<Dead, Error> {
-    let snapshot = open.watch.snapshot();
-    let member = snapshot.members().iter().find(|member| member.endpoint().id() == FIRST[0]);
-    let member = Arc::clone(member.ok_or("the catalog does not contain the instance to kill")?);
-    let before = member.stats().calls();
-    let killed = stage.kill(FIRST[0]).await?;
-    Ok(Dead::watch(open.clone(), member, before, killed, stop.clone()))
-}
-
-/// Fails if an instance exited that was not killed.
-fn alive(stage: &mut Stage) -> Result<(), Error> {
-    for name in ["control", "sidecar"].into_iter().chain(FIRST.into_iter().skip(1)) {
-        if stage.state(name).is_some_and(|(_, alive)| !alive) {
-            return Err(format!("{name} exited unexpectedly").into());
-        }
-    }
-    Ok(())
-}
-
-fn rows(stage: &mut Stage, open: &Open, counts: &Counts) -> Vec<RowShown> {
-    let snapshot = open.watch.snapshot();
-    let mut rows = Vec::new();
-    for id in FIRST.into_iter().chain([NEW]) {
-        let Some((started, alive)) = stage.state(id) else { continue };
-        let member = snapshot.members().iter().find(|member| member.endpoint().id() == id);
-        let registry = match member.map(|member| member.endpoint().health()) {
-            Some(Health::Passing) => "passing",
-            Some(Health::Warning) => "warning",
-            Some(Health::Critical) => "critical",
-            None => "not listed",
+impl Play<'_> {
+    async fn perform(&mut self, event: Event) -> Result<(), Error> {
+        let news = match event {
+            Event::Kill => {
+                self.dead = Some(self.kill().await?);
+                format!("{KILLED} was killed with SIGKILL")
+            }
+            Event::Break(id, behavior) => {
+                self.meter.set(id, behavior).await?;
+                self.faults.push(Fault::begin(id, behavior, arrivals(&self.meter, id), Instant::now()));
+                format!("{id} {}; its check still passes", behavior.words())
+            }
+            Event::Recover(id) => {
+                self.meter.set(id, Behavior::Works).await?;
+                for fault in self.faults.iter_mut().filter(|fault| fault.id == id) {
+                    fault.end(arrivals(&self.meter, id), Instant::now());
+                }
+                format!("{id} has recovered")
+            }
+            Event::Join => {
+                let begun = Instant::now();
+                let address = self.stage.instance(NEW, &self.open.control).await?;
+                self.joined = Some(Joined { begun, registered: Instant::now() });
+                self.meter.add(NEW, &address);
+                format!("{NEW} has joined")
+            }
         };
-        let calls = counts.instances.get(id).map_or([0, 0], |row| row.calls);
-        let process = if alive { "running" } else { "killed" };
-        rows.push(RowShown { id, calls, registry, process, age: started.elapsed() });
+        Ok(self.screen.say(&news)?)
     }
-    rows
+
+    async fn kill(&mut self) -> Result<Dead, Error> {
+        let snapshot = self.open.watch.snapshot();
+        let member = snapshot.members().iter().find(|member| member.endpoint().id() == KILLED);
+        let member = Arc::clone(member.ok_or("the catalog does not contain the instance to kill")?);
+        let before = member.stats().calls();
+        self.meter.remove(KILLED);
+        let killed = self.stage.kill(KILLED).await?;
+        Ok(Dead::watch(self.open.clone(), member, before, killed, self.stop.clone()))
+    }
+
+    /// Follows the traffic. Fails if a program exited that was not killed.
+    async fn measure(&mut self) -> Result<(), Error> {
+        for name in ["control", "sidecar"].into_iter().chain(FIRST).filter(|name| *name != KILLED) {
+            if self.stage.is_alive(name) == Some(false) {
+                return Err(format!("{name} exited unexpectedly").into());
+            }
+        }
+        self.meter.sample().await?;
+        for fault in &mut self.faults {
+            if let Some(news) = fault.observe(arrivals(&self.meter, fault.id), Instant::now()) {
+                self.screen.say(&news)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn draw(&mut self, ran: Duration, counts: &Counts) -> Result<(), Error> {
+        let snapshot = self.open.watch.snapshot();
+        let mut rows = Vec::new();
+        for id in FIRST.into_iter().chain(self.joined.is_some().then_some(NEW)) {
+            let member = snapshot.members().iter().find(|member| member.endpoint().id() == id);
+            let registry = match member.map(|member| member.endpoint().health()) {
+                Some(Health::Passing) => "passing",
+                Some(Health::Warning) => "warning",
+                Some(Health::Critical) => "critical",
+                None => "not listed",
+            };
+            let calls = counts.instances.get(id).map_or([0, 0], |row| row.calls);
+            rows.push(RowShown { id, rate: self.meter.rate(id), calls, registry, behavior: self.meter.behavior(id) });
+        }
+        Ok(self.screen.draw(ran, &rows, counts)?)
+    }
+}
+
+fn arrivals(meter: &Meter, id: &str) -> Arrivals {
+    Arrivals { faulty: meter.arrived(id), healthy: meter.arrived(HEALTHY) }
 }

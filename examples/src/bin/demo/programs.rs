@@ -76,7 +76,6 @@ fn build_with(cargo: &Path, folder: &Path) -> Result<(), Error> {
 /// A running program, killed when dropped.
 pub(crate) struct Program {
     pub(crate) name: String,
-    pub(crate) started: Instant,
     child: Child,
     // An instance exits when this pipe closes, so that none outlives a killed demo.
     _stdin: Option<ChildStdin>,
@@ -99,7 +98,7 @@ impl Program {
         let stdin = child.stdin.take();
         let stdout = child.stdout.take().ok_or("standard output is not piped")?;
         let lines = BufReader::new(stdout).lines();
-        Ok(Self { name: name.to_owned(), started: Instant::now(), child, _stdin: stdin, lines })
+        Ok(Self { name: name.to_owned(), child, _stdin: stdin, lines })
     }
 
     /// Waits for the line of JSON that every program prints when it has started.

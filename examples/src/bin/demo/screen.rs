@@ -4,16 +4,24 @@ use std::io::{self, IsTerminal, Write};
 use std::time::{Duration, Instant};
 
 use crate::dead::Afterlife;
-use crate::stage::{FIRST, NEW};
+use crate::fault::Fault;
+use crate::instance::Behavior;
+use crate::stage::{FIRST, HEALTHY, KILLED, NEW};
 use crate::tally::Counts;
+
+/// The width of the bar of the busiest instance.
+const BAR: f64 = 12.0;
 
 /// A row of the table: one instance.
 pub(crate) struct RowShown {
     pub(crate) id: &'static str,
+    /// The calls a second that arrive at it, failed ones included.
+    pub(crate) rate: f64,
+    /// Its successful responses, by kind of caller.
     pub(crate) calls: [u64; 2],
     pub(crate) registry: &'static str,
-    pub(crate) process: &'static str,
-    pub(crate) age: Duration,
+    /// None if it was killed.
+    pub(crate) behavior: Option<Behavior>,
 }
 
 /// The start of the new instance.
@@ -29,6 +37,7 @@ pub(crate) struct Report<'a> {
     pub(crate) ran_for: Duration,
     pub(crate) counts: &'a Counts,
     pub(crate) afterlife: Option<[Afterlife; 2]>,
+    pub(crate) faults: &'a [Fault],
     pub(crate) joined: Option<Joined>,
 }
 
@@ -41,6 +50,8 @@ pub(crate) struct Screen {
     drawn: usize,
     notes: Vec<String>,
     greeted: bool,
+    // The number of the last interval in which the state was printed.
+    interval: u128,
 }
 
 impl Screen {
@@ -52,12 +63,14 @@ impl Screen {
             drawn: 0,
             notes: Vec::new(),
             greeted: false,
+            interval: 0,
         }
     }
 
-    /// The interval between two updates.
-    pub(crate) fn pace(&self) -> Duration {
-        if self.terminal { Duration::from_millis(250) } else { Duration::from_secs(1) }
+    /// Whether the next update is due; true once in each interval.
+    pub(crate) fn is_due(&mut self, ran: Duration) -> bool {
+        let interval = ran.as_millis() / if self.terminal { 200 } else { 1000 };
+        std::mem::replace(&mut self.interval, interval) != interval
     }
 
     /// Prints an event.
@@ -66,6 +79,7 @@ impl Screen {
             self.notes.push(event.to_owned());
             return Ok(());
         }
+        self.greet()?;
         write(&format!("{event}\n"))
     }
 
@@ -79,17 +93,15 @@ impl Screen {
         let mut lines = vec![
             format!("console {}    {} s{of}", self.console, ran.as_secs()),
             format!(
-                "{:<10} {:>9} {:>11}   {:<11} {:<9} {:>5}",
-                "instance", "by SDK", "by sidecar", "registry", "process", "age"
+                "{:<8} {:>8} {:<12} {:>8} {:>11}   {:<11} process",
+                "instance", "calls/s", "", "by SDK", "by sidecar", "registry"
             ),
         ];
-        for row in rows {
-            let [sdk, sidecar] = row.calls;
-            let age = row.age.as_secs();
-            lines.push(format!(
-                "{:<10} {sdk:>9} {sidecar:>11}   {:<11} {:<9} {age:>3} s",
-                row.id, row.registry, row.process
-            ));
+        let busiest = rows.iter().map(|row| row.rate).fold(1.0, f64::max);
+        for RowShown { id, rate, calls: [sdk, sidecar], registry, behavior } in rows {
+            let bar = "#".repeat((rate / busiest * BAR).round() as usize);
+            let process = behavior.map_or("killed", Behavior::words);
+            lines.push(format!("{id:<8} {rate:>8.0} {bar:<12} {sdk:>8} {sidecar:>11}   {registry:<11} {process}"));
         }
         lines.push(format!("calls {}, failed {}", counts.made_in_all(), counts.failed_in_all()));
         lines.extend(self.notes.iter().map(|note| format!("- {note}")));
@@ -106,25 +118,29 @@ impl Screen {
         write(&text)
     }
 
+    /// Prints the heading of the lines, once.
+    fn greet(&mut self) -> io::Result<()> {
+        if std::mem::replace(&mut self.greeted, true) {
+            return Ok(());
+        }
+        let ids: Vec<String> = FIRST.into_iter().chain([NEW]).map(|id| format!("{id:>10}")).collect();
+        let legend = "per instance: the calls a second that arrive at it, failed tries included";
+        write(&format!("console {}\n{legend}\n time   calls  failed {}\n", self.console, ids.concat()))
+    }
+
     fn line(&mut self, ran: Duration, rows: &[RowShown], counts: &Counts) -> io::Result<()> {
-        let mut text = String::new();
-        if !self.greeted {
-            self.greeted = true;
-            text = format!(
-                "console {}
-per instance: calls by SDK + by sidecar, status in the registry
-",
-                self.console
-            );
+        self.greet()?;
+        let mut text = format!("{:>3} s {:>7} {:>7} ", ran.as_secs(), counts.made_in_all(), counts.failed_in_all());
+        for RowShown { rate, registry, behavior, .. } in rows {
+            text.push_str(&match behavior {
+                None => format!("{:>10}", "killed"),
+                Some(_) if *registry != "passing" => format!(" {registry:>9}"),
+                Some(Behavior::Works) => format!("{rate:>10.0}"),
+                Some(Behavior::Fails) => format!("{:>10}", format!("(500) {rate:.0}")),
+                Some(Behavior::Hangs) => format!(" {:>9}", format!("(hang) {rate:.0}")),
+            });
         }
-        let (made, failed) = (counts.made_in_all(), counts.failed_in_all());
-        text.push_str(&format!("{:>3} s  calls {made}, failed {failed}", ran.as_secs()));
-        for row in rows {
-            let [sdk, sidecar] = row.calls;
-            text.push_str(&format!("  {} {sdk}+{sidecar} {}", row.id, row.registry));
-        }
-        text.push('\n');
-        write(&text)
+        write(&(text + "\n"))
     }
 
     /// Prints the report.
@@ -149,11 +165,7 @@ per instance: calls by SDK + by sidecar, status in the registry
             text.push_str(&format!("  {id}     {sdk} + {sidecar}\n"));
         }
         if let Some([sdk, sidecar]) = report.afterlife {
-            text.push_str(&format!(
-                "killed instance {}: last call after its end
-",
-                FIRST[0]
-            ));
+            text.push_str(&format!("killed instance {KILLED}: last call after its end\n"));
             let last = sdk.chosen_last.map_or("never".to_owned(), |last| format!("until {}", since(last)));
             text.push_str(&format!("  by SDK      {last} ({} calls); {}\n", sdk.calls, fate(&sdk)));
             let last = sidecar.out.map_or("until the end".to_owned(), |out| format!("at most until {}", since(out)));
@@ -163,6 +175,7 @@ per instance: calls by SDK + by sidecar, status in the registry
 ",
             );
         }
+        text.extend(report.faults.iter().map(course));
         if let Some(joined) = &report.joined {
             let registered = since(joined.registered.duration_since(joined.begun));
             text.push_str(&format!(
@@ -178,6 +191,21 @@ per instance: calls by SDK + by sidecar, status in the registry
             }
         }
         write(&text)
+    }
+}
+
+/// What the traffic did during and after a fault.
+fn course(fault: &Fault) -> String {
+    let title = format!("instance {} that {}", fault.id, fault.behavior.words());
+    let Some((_, lasted, calls)) = fault.ended else { return format!("{title}: not recovered yet\n") };
+    let mut text = format!("{title}: calls in those {}\n", since(lasted));
+    for (way, name) in ["SDK    ", "sidecar"].into_iter().enumerate() {
+        text.push_str(&format!("  by {name}  {}, while {HEALTHY} got {}\n", calls.faulty[way], calls.healthy[way]));
+    }
+    text + &match fault.returned {
+        Some(after) => format!("  traffic left it, and was back {} after its recovery\n", since(after)),
+        None if fault.left => "  traffic left it, and is not back yet\n".to_owned(),
+        None => "  traffic was not seen to leave it; a longer run has more calls to compare\n".to_owned(),
     }
 }
 

@@ -15,10 +15,18 @@ use crate::{Error, load, screen};
 
 /// The name of the called service.
 pub(crate) const SERVICE: &str = "hello";
-/// The instances at the start; the first one is killed.
-pub(crate) const FIRST: [&str; 3] = ["hello-a", "hello-b", "hello-c"];
+/// The instance that is killed.
+pub(crate) const KILLED: &str = "hello-a";
+/// The instance that answers 500 for a while.
+pub(crate) const FAILING: &str = "hello-b";
+/// The instance that hangs for a while.
+pub(crate) const HANGING: &str = "hello-c";
+/// The instance with which those two are compared.
+pub(crate) const HEALTHY: &str = "hello-d";
+/// The instances at the start.
+pub(crate) const FIRST: [&str; 5] = [KILLED, FAILING, HANGING, HEALTHY, "hello-e"];
 /// The instance that joins later.
-pub(crate) const NEW: &str = "hello-d";
+pub(crate) const NEW: &str = "hello-f";
 
 /// How long the sidecar and the SDK may take to find the instances.
 const READY_LIMIT: Duration = Duration::from_secs(30);
@@ -43,6 +51,8 @@ pub(crate) struct Open {
     pub(crate) upstream: String,
     /// The `host:port` of the sidecar's admin port.
     pub(crate) admin: String,
+    /// The first instances, each with its `host:port`.
+    pub(crate) instances: Vec<(&'static str, String)>,
     /// The SDK client of this process.
     pub(crate) client: Client,
     /// The SDK's watch of the service.
@@ -65,17 +75,21 @@ impl Stage {
         let said = self.start("control", command).await?;
         let control = text(&said["http"])?;
 
+        let mut instances = Vec::new();
         for id in FIRST {
-            self.instance(id, &control).await?;
+            instances.push((id, self.instance(id, &control).await?));
         }
 
+        let configuration = self.folder.path().join("sidecar.json");
+        std::fs::write(&configuration, load::sidecar_configuration().to_string())?;
         let mut command = Command::new(self.programs.sidecar());
+        command.arg("--config").arg(configuration).env("CALLBOARD_CALLER", "by-sidecar");
         command.args(["--control", &format!("http://{control}"), "--upstream", &format!("{SERVICE}=127.0.0.1:0")]);
         command.args(["--admin", "127.0.0.1:0", "--settle", "0s", "--drain", "1s"]);
         let said = self.start("sidecar", command).await?;
         let (admin, upstream) = (text(&said["admin"])?, text(&said["upstreams"][SERVICE])?);
 
-        let client = Client::builder().server(&control).build()?;
+        let client = Client::builder().server(&control).caller("by-sdk").time_calls(true).build()?;
         let mut watch = client.watch(SERVICE)?;
         watch.ready(FIRST.len(), READY_LIMIT).await?;
         let ready = async {
@@ -84,7 +98,7 @@ impl Stage {
             }
         };
         tokio::time::timeout(READY_LIMIT, ready).await.map_err(|_| "the sidecar did not become ready")?;
-        self.open = Some(Open { control, upstream, admin, client, watch });
+        self.open = Some(Open { control, upstream, admin, instances, client, watch });
         Ok(())
     }
 
@@ -93,11 +107,12 @@ impl Stage {
         self.open.clone().ok_or_else(|| "the demo has not started".into())
     }
 
-    /// Starts an instance. Returns when it is registered.
-    pub(crate) async fn instance(&mut self, id: &str, control: &str) -> Result<(), Error> {
+    /// Starts an instance. Returns its `host:port` when it is registered.
+    pub(crate) async fn instance(&mut self, id: &str, control: &str) -> Result<String, Error> {
         let mut command = Command::new(std::env::current_exe()?);
         command.args(["instance", id]).env("CALLBOARD_HTTP_ADDR", control);
-        self.start(id, command).await.map(drop)
+        let port = self.start(id, command).await?["port"].as_u64().ok_or("an instance did not print its port")?;
+        Ok(format!("127.0.0.1:{port}"))
     }
 
     async fn start(&mut self, name: &str, command: Command) -> Result<Value, Error> {
@@ -114,10 +129,9 @@ impl Stage {
         program.ok_or("unknown program")?.kill().await
     }
 
-    /// Returns when a program was started, and whether it is running.
-    pub(crate) fn state(&mut self, name: &str) -> Option<(Instant, bool)> {
-        let program = self.running.iter_mut().find(|program| program.name == name)?;
-        Some((program.started, program.is_alive()))
+    /// Returns whether a program is running; none if it was not started.
+    pub(crate) fn is_alive(&mut self, name: &str) -> Option<bool> {
+        self.running.iter_mut().find(|program| program.name == name).map(Program::is_alive)
     }
 
     /// Prints the end of every log, after a failure.
