@@ -34,7 +34,7 @@ type Error = Box<dyn std::error::Error + Send + Sync>;
 #[derive(Debug, Parser)]
 #[command(name = "demo")]
 struct Flags {
-    /// How long to make calls, such as 30s, and up to 15s more until traffic has returned; until Ctrl-C if not set
+    /// How long to make calls, such as 30s, and up to 30s more until traffic has returned; until Ctrl-C if not set
     #[arg(long = "for", value_name = "TIME", value_parser = time)]
     run_for: Option<Duration>,
     /// The number of callers for the SDK and for the sidecar each

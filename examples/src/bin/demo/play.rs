@@ -30,8 +30,9 @@ const SCRIPT: [(u32, Event); 6] = [
 ];
 /// The time of the script if the demo runs until Ctrl-C.
 const OPEN_ENDED: Duration = Duration::from_secs(40);
-/// How long the demo goes on after its time while traffic has not returned to a recovered instance.
-const OVERTIME: Duration = Duration::from_secs(15);
+/// How long the demo goes on after its time while traffic has not returned to a recovered instance: the longest
+/// ejection.
+const OVERTIME: Duration = Duration::from_secs(30);
 /// The interval between two measurements.
 const TICK: Duration = Duration::from_millis(100);
 
