@@ -39,8 +39,11 @@ groups:
           summary: "No caller has a healthy endpoint of {{ $labels.service }}."
           action: "The checks of its instances say why: callboard services, or the console."
       - alert: CallsFail
+        # Only outcomes include failed gRPC calls and abandoned requests; sidecars of earlier releases have only requests.
         expr: >
-          sum by (service) (rate(callboard_client_requests_total{class=~"5xx|error"}[5m]))
+          sum by (service) (rate(callboard_client_outcomes_total{outcome!="success"}[5m]))
+          / sum by (service) (rate(callboard_client_outcomes_total[5m])) > 0.05
+          or sum by (service) (rate(callboard_client_requests_total{class=~"5xx|error"}[5m]))
           / sum by (service) (rate(callboard_client_requests_total[5m])) > 0.05
           or sum by (service) (rate(callboard_client_calls_failed_total[5m]))
           / sum by (service) (rate(callboard_client_calls_total[5m])) > 0.05

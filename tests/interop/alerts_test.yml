@@ -10,6 +10,10 @@ tests:
       - {series: 'callboard_client_endpoints{service="web", state="healthy"}', values: "2x8 0x20"}
       - {series: 'callboard_client_requests_total{service="web", class="2xx"}', values: "0+90x80"}
       - {series: 'callboard_client_requests_total{service="web", class="error"}', values: "0+10x80"}
+      - {series: 'callboard_client_requests_total{service="grpc", class="2xx"}', values: "0+100x80"}
+      - {series: 'callboard_client_outcomes_total{service="grpc", outcome="success"}', values: "0+40x80"}
+      - {series: 'callboard_client_outcomes_total{service="grpc", outcome="failure"}', values: "0+50x80"}
+      - {series: 'callboard_client_outcomes_total{service="grpc", outcome="unanswered"}', values: "0+10x80"}
     alert_rule_test:
       - {eval_time: 1m, alertname: CallboardNoLeader, exp_alerts: []}
       - {eval_time: 1m, alertname: ServiceWithoutEndpoints, exp_alerts: []}
@@ -37,6 +41,10 @@ tests:
       - eval_time: 12m
         alertname: CallsFail
         exp_alerts:
+          - exp_labels: {severity: warning, service: grpc}
+            exp_annotations:
+              summary: "60% of the calls to grpc fail."
+              action: "The label reason of callboard_client_failures_total (sidecar) or callboard_client_calls_failed_total (SDK)."
           - exp_labels: {severity: warning, service: web}
             exp_annotations:
               summary: "10% of the calls to web fail."
