@@ -41,7 +41,8 @@ await drive(async (page, { expect }) => {
   await accessible(page);
   await page.getByRole("link", { name: "checkout" }).click();
   const failing = page.getByRole("row", { name: /stock-2/ });
-  await failing.getByText("by 1 process of checkout: too many calls in a row failed").waitFor();
+  // Which rule ejects it first depends on how many calls the other instance has answered by then.
+  await failing.getByText(/by 1 process of checkout: (too many calls in a row failed|it does worse than the other instances)/).waitFor();
   assert.equal(await failing.getByText("storefront").count(), 0);
   await page.getByRole("combobox", { name: "Caller" }).selectOption("");
   await failing.getByText("by 1 process of storefront").waitFor();
