@@ -80,6 +80,14 @@ pub(crate) const TABLE: &[(&str, &str, &str, Needs)] = &[
     ("GET", "/v1/catalog/gateway-services/web-gone", "", Rows(r#""Name":"web""#, r#""db""#)),
     ("GET", "/v1/health/ingress/web", "", Rows("[]", r#""db""#)),
     ("GET", "/v1/resolve/web", "", Read(r#"'service:read' on "web""#)),
+    // Operators' decisions.
+    ("PUT", "/v1/decisions/maintenance/n1?instance=web-2", "", Write(r#"'service:write' on "web""#)),
+    ("PUT", "/v1/decisions/weight/n1?instance=web-2&passing=2", "", Write(r#"'service:write' on "web""#)),
+    ("GET", "/v1/decisions", "", Rows(r#""web-2""#, r#""db""#)),
+    ("DELETE", "/v1/decisions/maintenance/n1?instance=web-2", "", Write(r#"'service:write' on "web""#)),
+    ("DELETE", "/v1/decisions/weight/n1?instance=web-2", "", Write(r#"'service:write' on "web""#)),
+    ("PUT", "/v1/decisions/maintenance/n1", "", Write(r#"'node:write' on "n1""#)),
+    ("DELETE", "/v1/decisions/maintenance/n1", "", Write(r#"'node:write' on "n1""#)),
     // Traffic summaries.
     ("PUT", "/v1/traffic", TRAFFIC, Write(r#"'service:write' on "web""#)),
     ("GET", "/v1/traffic", "", Rows(r#""web""#, r#""db""#)),

@@ -179,6 +179,7 @@ impl World {
             }),
         );
         put("/v1/catalog/register", json!({"Node": "gone", "Address": "10.0.0.3", "Service": {"Service": "web-gone"}}));
+        world.root("PUT", "/v1/decisions/weight/n2?instance=db&passing=2", "");
         put("/v1/config", json!({"Kind": "service-defaults", "Name": "web", "Protocol": "http"}));
         put("/v1/config", json!({"Kind": "service-defaults", "Name": "db", "Protocol": "tcp"}));
         put(

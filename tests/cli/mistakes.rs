@@ -4,7 +4,7 @@ use crate::shop::Shop;
 
 /// The arguments, the exit code, and parts of the error and of the hint.
 #[rustfmt::skip]
-const MISTAKES: [(&str, i32, &str, &str); 27] = [
+const MISTAKES: [(&str, i32, &str, &str); 28] = [
     ("servces list", 2, "unrecognized subcommand", "'services'"),
     ("services list -stauts critical", 2, "unexpected argument", "--status"),
     ("services list -o jsno", 2, "invalid value", "'json'"),
@@ -18,6 +18,7 @@ const MISTAKES: [(&str, i32, &str, &str); 27] = [
     ("services maintenance db", 2, "2 nodes have an instance", "-node db1"),
     ("services maintenance web-1 -node db1", 3, "on that node", "-node n1"),
     ("services weight web-1 0", 2, "at least 1", "services maintenance"),
+    ("services maintenance web-9 -disable", 3, "no instance \"web-9\"", "did you mean web-1?"),
     ("services drain consul -yes", 2, "stands for the servers", "callboard leave"),
     ("nodes remove n1 -yes", 5, "member of the cluster", "callboard leave"),
     ("services list -http-addr unix://$PWD/none", 6, "none", "start an agent"),

@@ -70,6 +70,7 @@ const LINES: &[(&str, &str)] = &[
     ("", "services weight web 5"),
     ("", "services maintenance web"),
     ("", "services drain web"),
+    ("", "services decisions"),
     ("", "services history nothing"),
     ("", "nodes list"),
     ("", "nodes get n1"),

@@ -5,12 +5,12 @@ use callboard_tests::process::Process;
 use callboard_tests::wait;
 use serde_json::Value;
 
-use crate::run::{LONG, agent, check, check_error, command_at, finish, run};
+use crate::run::{LONG, agent, check, command_at, finish, run};
 use crate::shop::{Shop, squeezed};
 
 /// A task, its commands and their output. Each starts where the one before ended.
 #[rustfmt::skip]
-const TASKS: [(&str, &str, &[&str]); 24] = [
+const TASKS: [(&str, &str, &[&str]); 26] = [
     ("see all services", "callboard services list", &[
         "SERVICE STATUS PASSING WARNING CRITICAL MAINTENANCE",
         "cart passing 1 0 0 0", "consul passing 1 0 0 0", "db passing 2 0 0 0", "web critical 1 0 1 0",
@@ -62,7 +62,18 @@ const TASKS: [(&str, &str, &[&str]); 24] = [
         "web-2 is drained and deregistered", "cart is drained and deregistered", "db is drained and deregistered",
         "consul passing 1 0 0 0", "db maintenance 0 0 0 1", "web passing 1 0 0 0",
     ]),
-    ("retire a host", "callboard nodes remove db1 -y; callboard nodes list -o name", &["db1 is removed", "db2", "n1"]),
+    ("see what operators have decided", "callboard services decisions", &[
+        "ID NODE SERVICE REGISTERED WEIGHT MAINTENANCE", "- db1 - true - no reason given", "db db2 db false 3 drained",
+        "cart n1 cart false 2 drained", "web-2 n1 web false 5 drained",
+    ]),
+    ("bring a retired instance back",
+     "callboard services maintenance web-2 -disable; callboard services register -name web -id web-2
+      callboard services weight web-2 -reset; callboard services get web | tail -n 1", &[
+        "The maintenance of web-2 has ended", "Registered service: web", "web-2 has its registered weight again",
+        "web-2 n1 127.0.0.1 passing 1 -",
+    ]),
+    ("retire a host", "callboard nodes remove db1 -y; callboard nodes list -o name; callboard nodes maintenance db1 -disable",
+     &["db1 is removed", "db2", "n1", "The maintenance of db1 has ended"]),
     ("compare two environments", "callboard kv diff -recurse app/ test/ || echo $?", &[
         "--- app/db/host", "+++ /dev/null", "@@ -1 +0,0 @@", "-db1",
         "--- app/limit", "+++ test/limit", "@@ -1 +1 @@", "-100", "+5", "8",
@@ -133,7 +144,7 @@ fn an_interrupted_drain_leaves_the_instance_in_maintenance() {
 }
 
 #[test]
-fn an_instance_of_another_agent_is_changed_only_where_the_change_lasts() {
+fn an_instance_of_another_agent_is_changed_from_any_node() {
     let (node, folder) = (Node::dev(), tempfile::tempdir().expect("a temporary folder can be made"));
     let gossip = format!("127.0.0.1:{}", node.http.get("/v1/agent/members").json()[0]["Port"]);
     let (_agent, address) = agent(folder.path(), "n2", &["-retry-join", &gossip]);
@@ -141,9 +152,8 @@ fn an_instance_of_another_agent_is_changed_only_where_the_change_lasts() {
     let health = || node.http.get("/v1/health/service/mail").json().to_string();
     wait::until_true("the registration", LONG, || succeeds_there("services register -name mail -port 25"));
     wait::until_true("the instance in the catalog", LONG, || health().contains("serfHealth"));
-    check_error(&node, "services weight mail 2", 5, "hint: run the command on n2");
-    check_error(&node, "services drain mail -yes", 5, "hint: run the command on n2");
-    check(&node, "services maintenance mail", "mail is in maintenance and gets no new calls");
+    check(&node, "services weight mail 3", "The weight of mail is 3; it was 1");
+    check(&node, "services drain mail -wait 0s -yes", "mail is in maintenance and gets no new calls\nmail is drained");
     assert!(succeeds_there("services weight mail 2"));
     wait::until_true("the weight", LONG, || health().contains(r#""Passing":2"#));
     check(&node, "services list -status maintenance -o name", "mail");

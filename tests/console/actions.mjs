@@ -3,9 +3,9 @@
 import assert from "node:assert/strict";
 import { accessible, api, drive, node, until } from "./browser.mjs";
 
-const add = (ID, version) => api("PUT", "/v1/agent/service/register", { Name: "web", ID, Port: 8000 + version, Meta: { version: `v${version}` } });
-await add("web-1", 1);
-await add("web-2", 2);
+const register = (ID, version) => api("PUT", "/v1/agent/service/register", { Name: "web", ID, Port: 8000 + version, Meta: { version: `v${version}` } });
+await register("web-1", 1);
+await register("web-2", 2);
 await api("PUT", "/v1/config", { Kind: "service-defaults", Name: "web", Protocol: "http" });
 const checks = async (id) => (await api("GET", "/v1/agent/checks"))[`_service_maintenance:${id}`];
 
@@ -38,6 +38,11 @@ await drive(async (page, { expect }) => {
   const after = await api("GET", "/v1/agent/service/web-1");
   assert.deepEqual({ ...after, ContentHash: "", Weights: before.Weights }, { ...before, ContentHash: "" });
   assert.equal(after.Weights.Passing, 7);
+  await register("web-1", 1);
+  assert.equal((await api("GET", "/v1/agent/service/web-1")).Weights.Passing, 7);
+  await press("Reset weight");
+  await dialog.getByRole("button", { name: "Reset weight" }).click();
+  await page.getByText("1, in warning 1").waitFor();
 
   // Subsets, then a split between them.
   await page.goto(`${node}/ui/dc1/services/web/routing`);
@@ -98,6 +103,28 @@ await drive(async (page, { expect }) => {
   await press("End maintenance");
   await dialog.getByRole("button", { name: "End maintenance" }).click();
   await until("its end", async () => !(await isMaintained()));
+
+  // A cancelled drain does not deregister.
+  await page.goto(`${node}/ui/dc1/services/web/instances/n1/web-2`);
+  await press("Drain");
+  await press("Drain and deregister");
+  await page.getByText("s left.").waitFor();
+  await press("Cancel");
+  await page.getByText("web-2 stays registered and drained.").waitFor();
+  await page.getByText("Drained", { exact: true }).waitFor();
+  assert.equal((await checks("web-2")).Notes, "drained");
+
+  // An application that runs stays listed.
+  const app = { Name: "app", Meta: { "callboard-started": "1" }, Check: { TTL: "1h", Status: "passing" } };
+  await api("PUT", "/v1/agent/service/register?node=n1", app);
+  await page.goto(`${node}/ui/dc1/services/app/instances/n1/app`);
+  await press("Drain");
+  await dialog.getByRole("button", { name: "Drain" }).click();
+  await page.getByText("app is drained.").waitFor();
+  await api("PUT", "/v1/agent/service/register?node=n1&replace-existing-checks", app);
+  await page.goto(`${node}/ui/dc1/services/app`);
+  await page.getByText("Drained", { exact: true }).waitFor();
+  await api("PUT", "/v1/agent/service/deregister/app?node=n1");
 
   // Drain, then the instance is gone. In read-only mode nothing can be changed.
   await page.goto(`${node}/ui/dc1/services/web/instances/n1/web-2`);

@@ -13,6 +13,7 @@
 //! | `events`, `coordinates` | user events and network coordinates in a cluster |
 //! | `mesh` | proxies, their certificates, intentions |
 //! | `owners` | services of an agent, of applications and of the catalog only on one node |
+//! | `decisions` | an operator's drain, maintenance and weight, for each kind of owner |
 //! | `packages` | Debian packages and their systemd units |
 //! | `private` | files, settings and requests that others must not reach |
 //! | `replacement` | sidecars that are replaced under load |
@@ -29,6 +30,7 @@ mod cold_start;
 mod configuration;
 mod container;
 mod coordinates;
+mod decisions;
 mod default_ports;
 mod events;
 mod examples;

@@ -140,7 +140,9 @@ fn run(command: &mut Command) -> (Process, Http, Option<SocketAddr>, String) {
     let process = Process::start(command);
     let addresses = addresses(&process);
     let http = Http::new(addresses.http);
-    let own = http.get("/v1/agent/self").ok().json();
+    // In a cluster with access control, a restarted client agent allows nothing until a server has responded.
+    let permitted = || Some(http.get("/v1/agent/self")).filter(|reply| reply.status != 403);
+    let own = wait::until("the permission to read the agent", LONG, permitted).ok().json();
     let member = &own["Member"];
     let gossip = format!("{}:{}", member["Addr"].as_str().expect("an address"), member["Port"]);
     (process, http, addresses.dns, gossip)

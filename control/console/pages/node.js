@@ -11,6 +11,7 @@ import { Checks } from "../parts/checks.js";
 import { Empty, Heading, Properties, Show, Tabs } from "../parts/page.js";
 import { isMaintenance, rank, StatusBadge, worst } from "../parts/status.js";
 import { Table } from "../parts/table.js";
+import { endMaintenance, startMaintenance } from "./instance/decisions.js";
 import { nodeStatus } from "./nodes.js";
 
 /** @typedef {import("../parts/status.js").Check} Check */
@@ -80,7 +81,6 @@ function Details({ node, tab }) {
 function Actions({ node }) {
   const [reason, setReason] = useState("");
   const name = node.Node;
-  const maintain = (/** @type {boolean} */ enable) => write(url`/v1/agent/maintenance?node=${name}&enable=${String(enable)}&reason=${reason}`);
   const hasAgent = node.Checks.some(({ CheckID }) => CheckID === "serfHealth");
   const isUp = hasAgent && node.Checks.some(({ CheckID, Status }) => CheckID === "serfHealth" && Status === "passing");
   const instances = count(node.Services.length, "instance");
@@ -90,8 +90,8 @@ function Actions({ node }) {
   };
   return html`
     ${node.Checks.some((check) => !check.ServiceID && isMaintenance(check))
-      ? html`<${Action} label="End maintenance" title="End maintenance of ${name}?" run=${() => maintain(false)} done="Maintenance has ended.">Callers and DNS use its ${instances} again if their checks pass.<//>`
-      : html`<${Action} label="Maintenance" confirm="Start maintenance" title="Take ${name} out of use?" run=${() => maintain(true)} done="${name} is in maintenance.">
+      ? html`<${Action} label="End maintenance" title="End maintenance of ${name}?" run=${() => endMaintenance(name, "")} done="Maintenance has ended.">Callers and DNS use its ${instances} again if their checks pass.<//>`
+      : html`<${Action} label="Maintenance" confirm="Start maintenance" title="Take ${name} out of use?" run=${() => startMaintenance(name, "", reason)} done="${name} is in maintenance.">
           <p>Callers and DNS stop using all ${instances} on the node. They stay registered.</p>
           <label class="field"><span>Reason</span><input value=${reason} autofocus onInput=${(/** @type {{ currentTarget: HTMLInputElement }} */ event) => setReason(event.currentTarget.value)} /></label>
         <//>`}

@@ -9,10 +9,11 @@ import { notify } from "./notice.js";
 /**
  * A button that opens a dialog.
  * @param {{
- *   label: string, title: string, children: any, run: () => Promise<unknown>, done?: string,
+ *   label: string, title: string, children: any, run: (closed: AbortSignal) => Promise<unknown>, done?: string,
  *   confirm?: string, danger?: boolean, disabled?: boolean, why?: string, wide?: boolean, kind?: string
  * }} props
- * `children` say what will happen, and may have fields; `run` does it and may throw; `done` is shown afterwards;
+ * `children` say what will happen, and may have fields; `run` does it and may throw, and if it waits, it must stop when the
+ * dialog is closed; `done` is shown afterwards;
  * `why` explains a disabled button; `confirm` is the word on the button of the dialog
  */
 export function Action({ label, title, children, run, done, confirm = label, danger = false, disabled = false, why, wide = false, kind = "" }) {
@@ -28,11 +29,13 @@ export function Action({ label, title, children, run, done, confirm = label, dan
 
 /**
  * A dialog that confirms an action.
- * @param {{ title: string, children: any, run: () => Promise<unknown>, close: () => void, done?: string, confirm: string, danger?: boolean, wide?: boolean }} props
+ * @param {{ title: string, children: any, run: (closed: AbortSignal) => Promise<unknown>, close: () => void, done?: string, confirm: string, danger?: boolean, wide?: boolean }} props
  */
 export function Confirm({ title, children, run, close, done, confirm, danger = false, wide = false }) {
   const [busy, setBusy] = useState(false);
   const [problem, setProblem] = useState(/** @type {Error | null} */ (null));
+  const [closed] = useState(() => new AbortController());
+  useEffect(() => () => closed.abort(), []);
   const submit = async (/** @type {Event} */ event) => {
     event.preventDefault();
     // A dialog may have another one inside.
@@ -41,7 +44,7 @@ export function Confirm({ title, children, run, close, done, confirm, danger = f
     setBusy(true);
     setProblem(null);
     try {
-      await run();
+      await run(closed.signal);
       close();
       refresh();
       if (done) notify(done);

@@ -11,7 +11,7 @@ use callboard_proto::api::acl::HIDDEN;
 
 use super::{Access, AclSettings, Secret};
 use crate::cluster::Cluster;
-use crate::registry::{AclCommand, NEWEST_COMMANDS, Registry};
+use crate::registry::{AclCommand, Registry, SECRET_COMMANDS};
 
 /// How long the first write waits for the statements of other servers. Release 0.3.0 sends none.
 const STATEMENTS_MAX: Duration = Duration::from_secs(3);
@@ -35,7 +35,7 @@ impl AclSettings {
         // The first write decides for a new cluster, so it waits until its servers have stated what they read.
         let is_first = registry.acl_token(ANONYMOUS).is_none();
         let patience = if is_first { STATEMENTS_MAX } else { Duration::ZERO };
-        if self.keeps_secrets(&registry) && cluster.all_read(NEWEST_COMMANDS, patience).await {
+        if self.keeps_secrets(&registry) && cluster.all_read(SECRET_COMMANDS, patience).await {
             return readable(write, secret);
         }
         write

@@ -34,9 +34,10 @@ struct Removal {
 
 fn removal(registry: &Registry, name: &NodeName) -> Removal {
     let (stay, go): (Vec<_>, Vec<_>) = registry.instances_on(name).partition(|instance| instance.is_of_application());
-    // Maintenance mode, a check that is not run, ends with the agent.
+    // Maintenance mode, a check that is not run, ends with the agent, unless it is an operator's decision.
     let (checks_stay, checks_go): (Vec<_>, Vec<_>) = registry
         .checks_of(name, &InstanceId::none())
+        .filter(|check| !registry.is_decided(name, &check.id))
         .partition(|check| check.is_of_application() && check.definition.is_some());
     let known = registry.node(name).filter(|_| !stay.is_empty() || !checks_stay.is_empty());
     let Some(known) = known else {

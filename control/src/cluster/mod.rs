@@ -12,6 +12,7 @@ mod bootstrap;
 mod bootstrap_promise;
 mod cluster_id;
 mod coordinates;
+mod decision_expiry;
 mod deregister_member;
 mod error;
 mod gossip;
@@ -46,6 +47,7 @@ mod tests;
 mod write_outcomes;
 
 pub use access_control::{AccessControl, Agent, AgentResponse, NameLookup, StreamHandler};
+pub use decision_expiry::expire_decisions;
 pub use error::Error;
 pub use gossip::{
     BROADCAST_MAX, Broadcast, Gossip, GossipOptions, GossipSockets, JoinError, KeyError, KeyOperation, KeyReport,

@@ -11,7 +11,7 @@ use super::reply::Failure;
 use super::request::Call;
 
 /// Routes whose writes name other rows, or change one by its id.
-const REFERRING: [&str; 4] = ["/v1/acl/", "/v1/config", "/v1/connect/intentions", "/v1/query"];
+const REFERRING: [&str; 5] = ["/v1/acl/", "/v1/config", "/v1/connect/intentions", "/v1/decisions/", "/v1/query"];
 /// How long a request with an unknown token waits. All that wait at a time share one question to the leader.
 const TOKEN_WAIT_MAX: Duration = Duration::from_secs(1);
 

@@ -10,13 +10,14 @@ use super::route_schema::{Body, EVERY, Parameter, Value as Kind, object};
 use crate::identity::VERSION;
 
 /// The meaning of each error status, for all operations.
-const STATUSES: [(&str, &str); 11] = [
+const STATUSES: [(&str, &str); 12] = [
     ("400", "The request is invalid; the body names the reason"),
     ("401", "Access control is disabled"),
     ("403", "The token is unknown or lacks a permission, or the path is blocked"),
     ("404", "Not found"),
     ("405", "Method not allowed; the header Allow lists the allowed ones"),
     ("408", "The request body did not arrive in time"),
+    ("409", "A server runs a release that cannot store the write"),
     ("413", "The request body exceeds a limit, which the body names"),
     ("415", "Unsupported media type"),
     ("429", "A limit on requests or connections is reached; for health endpoints: status warning"),

@@ -57,6 +57,9 @@ pub(super) enum Failure {
     /// Access control is disabled.
     #[error("ACL support disabled")]
     NoAccessControl,
+    /// The write would stop members of an earlier release.
+    #[error("a server or read replica is not known to run a release that can store this; upgrade all of them first")]
+    NeedsUpgrade,
     /// The request names another datacenter.
     #[error("No path to datacenter")]
     Datacenter,
@@ -131,6 +134,7 @@ impl Failure {
             Failure::Denied(_) | Failure::Forbidden(_) | Failure::UnknownToken(_) => StatusCode::FORBIDDEN,
             Failure::NoAccessControl => StatusCode::UNAUTHORIZED,
             Failure::Method { .. } => StatusCode::METHOD_NOT_ALLOWED,
+            Failure::NeedsUpgrade => StatusCode::CONFLICT,
             Failure::TooLarge(_) => StatusCode::PAYLOAD_TOO_LARGE,
             Failure::Incomplete(_) => StatusCode::REQUEST_TIMEOUT,
             Failure::Datacenter | Failure::Refused(_) => StatusCode::INTERNAL_SERVER_ERROR,

@@ -10,8 +10,8 @@ use bytes::Bytes;
 use serde_json::{Map, Value};
 
 use super::handlers::{
-    acl, agent, catalog, changes, config_entry, connect, coordinate, event, gateway, health, kv, operator, query,
-    resolve, session, snapshot, status, traffic, txn, ui,
+    acl, agent, catalog, changes, config_entry, connect, coordinate, decisions, event, gateway, health, kv, operator,
+    query, resolve, session, snapshot, status, traffic, txn, ui,
 };
 use super::route::{self, Operation, Route, ready};
 use super::route_schema::schema_of;
@@ -44,6 +44,7 @@ const FAMILIES: &[&[Route]] = &[
     connect::discovery_chain::ROUTES,
     connect::intentions::ROUTES,
     coordinate::ROUTES,
+    decisions::ROUTES,
     event::ROUTES,
     gateway::ROUTES,
     health::ROUTES,

@@ -20,6 +20,7 @@ pub(super) fn registered_on(registry: &Registry, node: &NodeName) -> Vec<(Key, E
         let external = registry.checks_of(node, &instance.id).any(|check| check.owner == CheckOwner::Catalog);
         !external && may_be_of_agent(instance)
     });
+    let services = services.filter_map(|instance| registry.registration(node, &instance.id));
     let services = services
         .map(|instance| (Key::Service(instance.id.clone()), entry(Some(instance.clone()), of_agent(&instance.id))));
     let checks = of_agent(&InstanceId::none()).into_iter();

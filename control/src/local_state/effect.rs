@@ -28,7 +28,7 @@ pub(super) fn added(before: &Registry, command: &Command, written: &Registry) ->
     if before.instance(node, instance.id.as_str()).is_some() {
         return None;
     }
-    let row = written.instance(node, instance.id.as_str()).filter(|row| row.same_as(instance))?;
+    let row = written.registration(node, &instance.id).filter(|row| row.same_as(instance))?;
     let mut checks: Vec<_> = written.checks_of(node, &instance.id).cloned().collect();
     let has_same_checks = checks.len() == registration.checks.len()
         && registration.checks.iter().map(|new| &new.check).all(|check| {

@@ -80,7 +80,9 @@ impl Entries {
         // A command can also remove or move checks that it does not name.
         for key in &keys {
             if let Key::Service(id) = key {
-                checks.extend(effect.before.checks_of(&self.node, id).map(|check| check.id.clone()));
+                let ids = effect.before.checks_of(&self.node, id).map(|check| check.id.clone());
+                // Deregistering such a check later would end the decision.
+                checks.extend(ids.filter(|id| !effect.before.is_decided(&self.node, id)));
             }
         }
         for id in checks {
@@ -146,7 +148,7 @@ impl Entries {
     fn rows(&self, key: &Key, registry: &Registry, new: &BTreeSet<Key>) -> Option<Registered> {
         let (instance, checks) = match key {
             Key::Service(id) => {
-                let instance = registry.instance(&self.node, id.as_str())?.clone();
+                let instance = registry.registration(&self.node, id)?.clone();
                 let checks = registry.checks_of(&self.node, id).filter(|check| is_of_agent(check));
                 (Some(instance), checks.cloned().collect())
             }
@@ -183,11 +185,12 @@ impl Entries {
     fn register(&self, ours: &Registered, registry: &Registry, node: &impl Fn() -> Node) -> Vec<Command> {
         let known = |check: &Check| registry.check(&self.node, check.id.as_str());
         let instance = ours.instance.as_ref().filter(|instance| {
-            let theirs = registry.instance(&self.node, instance.id.as_str());
+            let theirs = registry.registration(&self.node, &instance.id);
             theirs.is_none_or(|theirs| !Arc::ptr_eq(instance, theirs) && !same_service(instance, theirs))
         });
         let checks = ours.checks.iter().filter(|check| {
             known(check).is_none_or(|theirs| !Arc::ptr_eq(check, theirs) && !same_check(check, theirs))
+                && !registry.is_decided(&self.node, &check.id)
         });
         // A check that the registry knows keeps its status there.
         let checks: Vec<_> = checks.map(|check| NewCheck { check: (**check).clone(), status_given: false }).collect();
@@ -230,6 +233,7 @@ impl Entries {
                 && !is_known(&Key::Check(check.id.clone()))
                 && !services.contains(&Key::Service(check.instance.clone()))
                 && !self.is_of_application(check, registry)
+                && !registry.is_decided(&self.node, &check.id)
         });
         let checks: Vec<Key> = checks.map(|check| Key::Check(check.id.clone())).collect();
         services.into_iter().chain(checks).map(|key| (key.clone(), self.deregister(&key))).collect()
@@ -287,7 +291,7 @@ impl Entries {
         for (key, entry) in &mut self.by_key {
             if let Entry::Registered(ours) = entry
                 && let Some(instance) = &mut ours.instance
-                && let Some(theirs) = registry.instance(&self.node, instance.id.as_str())
+                && let Some(theirs) = registry.registration(&self.node, &instance.id)
                 && theirs.modified > instance.modified
                 && !same_service(instance, theirs)
             {
@@ -410,7 +414,7 @@ impl Registered {
     fn follow(&mut self, node: &NodeName, registry: &Registry) -> bool {
         let mut changed = false;
         if let Some(ours) = &mut self.instance
-            && let Some(theirs) = registry.instance(node, ours.id.as_str())
+            && let Some(theirs) = registry.registration(node, &ours.id)
             && !Arc::ptr_eq(ours, theirs)
             && same_service(ours, theirs)
         {

@@ -18,7 +18,9 @@ use super::effect::{Effect, added, after};
 use super::entries::Entries;
 use super::entry::{Entry, Key, Registered, Writer};
 use crate::identity::{alive_check, server_instance};
-use crate::registry::{ChangedTopics, Command, Missing, NodeUpdate, Outcome, Prune, Registration, Registry};
+use crate::registry::{
+    ChangedTopics, Command, DecisionCommand, DecisionVerb, Missing, NodeUpdate, Outcome, Prune, Registration, Registry,
+};
 
 fn node() -> Node {
     Node { name: NodeName::parse("host").unwrap(), ..Node::default() }
@@ -249,6 +251,44 @@ proptest! {
             prop_assert_eq!(recording.entries.record(&command, &effect, &Writer::Node), [key]);
         }
         prop_assert_eq!(format!("{:?}", adding.entries), format!("{:?}", recording.entries));
+    }
+}
+
+#[test]
+fn an_agent_neither_ends_nor_takes_over_an_operators_decisions() {
+    let id = CheckId::parse("_service_maintenance:i1").unwrap();
+    let own = Check { id: id.clone(), definition: None, ..check(0, 1, 1) };
+    let mut decided = Check { notes: "decided".into(), ..own.clone() };
+    decided.set_of_application();
+    let forget_after = Duration::from_secs(60);
+    let remove = Command::DeregisterInstance {
+        node: node().name,
+        id: instance_id(1),
+        prune: Prune::Keep,
+        missing: Missing::Ignore,
+    };
+    for leader in [true, false] {
+        let mut host = Host::new();
+        host.write(&register(Some(instance(1, 80)), vec![own.clone()], false), true);
+        for verb in [
+            DecisionVerb::Maintain { check: Box::new(decided.clone()), forget_after },
+            DecisionVerb::Weigh { passing: 9, warning: None, forget_after },
+        ] {
+            let decision = DecisionCommand { node: node().name, instance: instance_id(1), verb };
+            apply(&mut host.registry, Command::Decide(decision));
+        }
+        assert!(host.entries.missing_in(&host.registry, node).is_empty(), "nothing is to be repaired");
+        let again = |port| register(Some(instance(1, port)), Vec::new(), true);
+        for commands in [vec![again(81)], vec![remove.clone(), again(82)]] {
+            commands.iter().for_each(|command| host.write(command, leader));
+            host.full_sync();
+            assert_eq!(host.registry.instance(&node().name, "i1").unwrap().weights.passing, 9);
+            assert_eq!(&*host.registry.check(&node().name, id.as_str()).unwrap().notes, "decided");
+        }
+        host.registry = Registry::default();
+        host.sync();
+        assert_eq!(host.registry.instance(&node().name, "i1").unwrap().weights.passing, 1);
+        assert_eq!(shown(&host.registry), "i1:82");
     }
 }
 

@@ -32,6 +32,7 @@ impl Registry {
             Command::SetCoordinates(places) => self.set_coordinates(places, &mut change),
             Command::Txn(ops) => self.apply_txn(ops, &mut change),
             Command::Autopilot(command) => self.apply_autopilot(command, &mut change),
+            Command::Decide(command) => self.decide(command, &mut change),
         };
         if change.changed {
             self.index = change.at;

@@ -70,14 +70,21 @@ impl Registry {
     }
 
     fn put_instance(&mut self, key: &NodeName, mut instance: Instance, change: &mut Change<'_>) {
-        let place = (key.clone(), instance.id.clone());
-        let known = self.instances.get(&place).cloned();
-        if known.as_ref().is_some_and(|known| known.same_as(&instance)) {
+        let known = self.registration_at(&(key.clone(), instance.id.clone()));
+        if known.is_some_and(|known| known.same_as(&instance)) {
             return;
         }
-        instance.created = known.as_ref().map_or(change.at, |known| known.created);
-        instance.modified = change.touch_on(key, Topic::Services);
-        self.table_indexes.services = change.at;
+        instance.created = known.map_or(change.at, |known| known.created);
+        instance.modified = change.at;
+        self.publish_instance(key, Arc::new(instance), change);
+    }
+
+    /// Writes the row that callers see: the registered one, with what an operator decided about it.
+    pub(super) fn publish_instance(&mut self, key: &NodeName, registered: Arc<Instance>, change: &mut Change<'_>) {
+        let place = (key.clone(), registered.id.clone());
+        let known = self.instances.get(&place).cloned();
+        let instance = self.with_decided_weights(&place, registered, change);
+        self.table_indexes.services = change.touch_on(key, Topic::Services);
         if let Some(known) = &known
             && known.service.folded() != instance.service.folded()
         {
@@ -96,7 +103,8 @@ impl Registry {
         if known.is_some_and(|known| known.service != instance.service || known.tags != instance.tags) {
             self.relabel_checks(&place, &instance, change);
         }
-        self.instances.insert(place, Arc::new(instance));
+        self.instances.insert(place.clone(), instance);
+        self.restore_maintenance(&place, change);
     }
 
     fn relabel_checks(&mut self, place: &(NodeName, InstanceId), instance: &Instance, change: &mut Change<'_>) {
@@ -111,8 +119,11 @@ impl Registry {
         }
     }
 
-    fn put_check(&mut self, key: &NodeName, new: NewCheck, change: &mut Change<'_>) {
+    pub(super) fn put_check(&mut self, key: &NodeName, new: NewCheck, change: &mut Change<'_>) {
         let NewCheck { mut check, status_given } = new;
+        if self.contradicts_decision(key, &check) {
+            return;
+        }
         if let Some(instance) = self.instances.get(&(key.clone(), check.instance.clone())) {
             check.service = instance.service.clone();
             check.service_tags = instance.tags.clone();
@@ -145,7 +156,7 @@ impl Registry {
     fn drop_unlisted_checks(&mut self, key: &NodeName, id: &InstanceId, listed: &[NewCheck], change: &mut Change<'_>) {
         let gone: Vec<CheckId> = self
             .checks_of(key, id)
-            .filter(|check| !listed.iter().any(|new| new.check.id == check.id))
+            .filter(|check| !listed.iter().any(|new| new.check.id == check.id) && !self.is_decided(key, &check.id))
             .map(|check| check.id.clone())
             .collect();
         for id in gone {
@@ -165,7 +176,7 @@ impl Registry {
         let Some(known) = self.check(&key, id.as_str()) else {
             return Outcome::Refused(Refusal::UnknownCheck(id.clone()));
         };
-        if known.status == status && known.output == output {
+        if known.status == status && known.output == output || self.is_decided(&key, id) {
             return Outcome::Done;
         }
         let mut check = (**known).clone();
@@ -193,7 +204,8 @@ impl Registry {
         if !self.remove_instance(&key, id, change) && missing == Missing::Refuse {
             return Outcome::Refused(Refusal::UnknownInstance(id.clone()));
         }
-        let empty = self.instances_on(&key).next().is_none() && self.checks_on(&key).next().is_none();
+        let empty = self.instances_on(&key).next().is_none()
+            && self.checks_on(&key).all(|check| self.is_decided(&key, &check.id));
         if prune == Prune::EmptyNode && empty {
             return self.deregister_node(node, change);
         }
@@ -207,7 +219,9 @@ impl Registry {
         missing: Missing,
         change: &mut Change<'_>,
     ) -> Outcome {
-        if !self.remove_check(&node.folded(), id, change) && missing == Missing::Refuse {
+        let key = node.folded();
+        let existed = self.end_maintenance_of(&key, id, change) || self.remove_check(&key, id, change);
+        if !existed && missing == Missing::Refuse {
             return Outcome::Refused(Refusal::UnknownCheck(id.clone()));
         }
         Outcome::Done
@@ -221,6 +235,7 @@ impl Registry {
             self.remove_check(key, &check, change);
         }
         self.table_indexes.services = change.touch_on(key, Topic::Services);
+        self.note_gone(key, id, change);
         self.mesh.leave(&place, &instance);
         self.leave_service(&instance.service, &place, change);
         true

@@ -13,11 +13,11 @@ use callboard_proto::text::Text;
 use callboard_proto::{Check, Index, Instance, Node, NodeName, ServiceName};
 use serde::{Deserialize, Serialize, Serializer};
 
-use super::command::{Hidden, NEWEST_COMMANDS, QueryBody, value_bytes};
+use super::command::{DECISION_COMMANDS, Hidden, QueryBody, SECRET_COMMANDS, value_bytes};
 use super::state::Registry;
 use super::table::{
-    AclRows, AclTables, AutopilotRow, ConfigRow, ConnectTable, CoordinateRows, CoordinateTable, KvKey, MeshRows,
-    MeshTable, QueryRow, ServiceRow, SlotRows, SlotTable, Staged, TableIndexes, Tombstones, folded,
+    AclRows, AclTables, AutopilotRow, ConfigRow, ConnectTable, CoordinateRows, CoordinateTable, DecisionRow, KvKey,
+    MeshRows, MeshTable, QueryRow, ServiceRow, SlotRows, SlotTable, Staged, TableIndexes, Tombstones, folded,
 };
 
 /// The first byte: the format of the rest, [`CheckpointV1`].
@@ -25,6 +25,8 @@ const FORMAT: u8 = 6;
 /// The same with readable secrets after it: pairs of accessor and secret. Without such secrets, every release can read the
 /// state.
 const FORMAT_WITH_SECRETS: u8 = 7;
+/// The same with operators' decisions after the secrets. Written only while there are decisions.
+const FORMAT_WITH_DECISIONS: u8 = 8;
 
 /// Why bytes are not a registry.
 #[derive(Debug, thiserror::Error)]
@@ -33,7 +35,7 @@ pub enum CheckpointError {
     #[error("checkpoint bytes")]
     Io(#[from] std::io::Error),
     /// Another version wrote it.
-    #[error("checkpoint format {0} is unknown; this version reads format {FORMAT}")]
+    #[error("checkpoint format {0} is unknown; this version reads formats {FORMAT} to {FORMAT_WITH_DECISIONS}")]
     Format(u8),
     /// The bytes are damaged.
     #[error("checkpoint is damaged")]
@@ -155,10 +157,18 @@ impl Registry {
     /// When writing fails.
     pub fn write_to(&self, mut to: &mut dyn Write) -> Result<(), CheckpointError> {
         let secrets: Vec<(&Text, &Hidden)> = self.acl.secrets.iter().collect();
-        to.write_all(&[if secrets.is_empty() { FORMAT } else { FORMAT_WITH_SECRETS }])?;
+        let format = match (self.decisions.is_empty(), secrets.is_empty()) {
+            (true, true) => FORMAT,
+            (true, false) => FORMAT_WITH_SECRETS,
+            (false, _) => FORMAT_WITH_DECISIONS,
+        };
+        to.write_all(&[format])?;
         postcard::to_io(&CheckpointV1::of(self), &mut to)?;
-        if !secrets.is_empty() {
+        if format >= FORMAT_WITH_SECRETS {
             postcard::to_io(&secrets, &mut to)?;
+        }
+        if format >= FORMAT_WITH_DECISIONS {
+            postcard::to_io(&self.decisions().collect::<Vec<_>>(), &mut to)?;
         }
         Ok(())
     }
@@ -166,7 +176,11 @@ impl Registry {
     /// The number of the commands whose effects a written state contains; members that do not read them cannot read it.
     #[must_use]
     pub fn commands_in(state: &[u8]) -> u32 {
-        if state.first() == Some(&FORMAT_WITH_SECRETS) { NEWEST_COMMANDS } else { 0 }
+        match state.first() {
+            Some(&FORMAT_WITH_DECISIONS) => DECISION_COMMANDS,
+            Some(&FORMAT_WITH_SECRETS) => SECRET_COMMANDS,
+            _ => 0,
+        }
     }
 
     /// Reads a whole registry.
@@ -176,16 +190,18 @@ impl Registry {
     pub fn read_from(from: &mut dyn Read) -> Result<Registry, CheckpointError> {
         let mut bytes = Vec::new();
         from.read_to_end(&mut bytes)?;
-        let (rows, secrets): (CheckpointV1, Vec<(Text, Hidden)>) = match bytes.split_first() {
-            Some((&FORMAT, rows)) => (postcard::from_bytes(rows)?, Vec::new()),
-            Some((&FORMAT_WITH_SECRETS, rows)) => {
-                let (rows, secrets) = postcard::take_from_bytes(rows)?;
-                (rows, postcard::from_bytes(secrets)?)
-            }
+        let (format, rest) = match bytes.split_first() {
+            Some((format @ FORMAT..=FORMAT_WITH_DECISIONS, rest)) => (*format, rest),
             other => return Err(CheckpointError::Format(other.map_or(0, |(format, _)| *format))),
         };
+        let (rows, rest): (CheckpointV1, _) = postcard::take_from_bytes(rest)?;
+        let (secrets, rest): (Vec<(Text, Hidden)>, _) =
+            if format >= FORMAT_WITH_SECRETS { postcard::take_from_bytes(rest)? } else { (Vec::new(), rest) };
+        let decisions: Vec<Arc<DecisionRow>> =
+            if format >= FORMAT_WITH_DECISIONS { postcard::from_bytes(rest)? } else { Vec::new() };
         let mut registry = rows.into_registry().map_err(CheckpointError::Inconsistent)?;
         registry.acl.secrets = secrets.into_iter().collect();
+        registry.decisions = decisions.into_iter().map(|row| (row.key(), row)).collect();
         registry.verify().map_err(CheckpointError::Inconsistent)?;
         Ok(registry)
     }

@@ -13,20 +13,35 @@ use serde::{Deserialize, Serialize};
 use super::command::NodeCoordinate;
 use super::state::Registry;
 use super::table::{
-    AclChanged, AclRows, AclTables, CoordinateRows, CoordinateTable, MeshRows, MeshTable, TableIndexes,
+    AclChanged, AclRows, AclTables, CoordinateRows, CoordinateTable, DecisionRow, MeshRows, MeshTable, TableIndexes,
 };
 
 /// The rows. Their order is part of the format of the port between nodes; later releases append fields.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Excerpt {
     nodes: Vec<Arc<Node>>,
-    /// With the folded name of the node, which the row does not contain.
+    /// With the folded name of the node, which the row does not contain. As they were registered: an agent that does not
+    /// know `decisions` would register an instance with other weights again and again.
     instances: Vec<(NodeName, Arc<Instance>)>,
     checks: Vec<Arc<Check>>,
     coordinates: Vec<Arc<NodeCoordinate>>,
     tokens: Vec<Arc<TokenRow>>,
     policies: Vec<Arc<PolicyRow>>,
     roles: Vec<Arc<RoleRow>>,
+    /// Each with the row that callers see, if it sets weights.
+    decisions: Vec<(Arc<DecisionRow>, Option<Arc<Instance>>)>,
+}
+
+impl Excerpt {
+    /// Decodes the excerpt of a server of any release.
+    ///
+    /// # Errors
+    /// If the bytes are no excerpt.
+    pub fn decode(mut bytes: Vec<u8>) -> postcard::Result<Excerpt> {
+        // An empty list of decisions, which is not read if the server sent one.
+        bytes.push(0);
+        postcard::from_bytes(&bytes)
+    }
 }
 
 impl Registry {
@@ -47,7 +62,10 @@ impl Registry {
         let mut excerpt = Excerpt::default();
         for name in self.nodes_for_agent(own) {
             excerpt.nodes.extend(self.node(&name).cloned());
-            excerpt.instances.extend(self.instances_on(&name).map(|instance| (name.clone(), instance.clone())));
+            let registered = self.instances_on(&name).filter_map(|instance| self.registration(&name, &instance.id));
+            excerpt.instances.extend(registered.map(|instance| (name.clone(), instance.clone())));
+            let shown = |row: &DecisionRow| row.registered.as_ref().and(self.instances.get(&row.key())).cloned();
+            excerpt.decisions.extend(self.decisions_on(&name).map(|row| (row.clone(), shown(row))));
             excerpt.checks.extend(self.checks_on(&name).cloned());
         }
         excerpt.coordinates.extend(self.coordinates.rows.get(&own.folded()).cloned());
@@ -78,7 +96,9 @@ impl Registry {
 impl From<Excerpt> for Registry {
     /// A registry with these rows only.
     fn from(excerpt: Excerpt) -> Registry {
-        let Excerpt { nodes, instances, checks, coordinates, tokens, policies, roles } = excerpt;
+        let Excerpt { nodes, mut instances, checks, coordinates, tokens, policies, roles, decisions } = excerpt;
+        // Of two rows with one id, the later one is kept.
+        instances.extend(decisions.iter().filter_map(|(row, shown)| Some((row.node.folded(), shown.clone()?))));
         let last = |rows: &mut dyn Iterator<Item = Index>| rows.max().unwrap_or_default();
         let nodes_at = last(&mut nodes.iter().map(|row| row.modified));
         let services_at = last(&mut instances.iter().map(|(_, row)| row.modified));
@@ -98,6 +118,7 @@ impl From<Excerpt> for Registry {
         let services: BTreeMap<_, _> =
             instances.iter().map(|(_, row)| (row.service.folded(), (row.service.clone(), index))).collect();
         registry.restore_catalog(nodes, services.into_values().collect(), instances, checks);
+        registry.decisions = decisions.into_iter().map(|(row, _)| (row.key(), row)).collect();
         for (place, instance) in &registry.instances {
             registry.slots.join(&instance.service.folded(), place);
         }

@@ -71,6 +71,7 @@ impl Registry {
         fact(self.slots.held() == members, &|| "a slot is held by nobody".to_owned())?;
         self.acl.verify(self.index)?;
         self.verify_sessions()?;
+        self.verify_decisions()?;
         self.verify_queries()?;
         self.verify_coordinates()?;
         self.verify_config()?;

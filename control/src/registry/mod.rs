@@ -13,6 +13,7 @@ mod command;
 mod config_entry;
 mod connect;
 mod coordinate;
+mod decision;
 mod excerpt;
 mod invariants;
 mod kv;
@@ -34,10 +35,10 @@ mod tests;
 pub use checkpoint::CheckpointError;
 pub use command::{
     AclCommand, AclRefusal, AutopilotCommand, AutopilotSettings, COORDINATES_MAX, CaRoot, CaSettings, Command,
-    CommercialSettings, ConnectCommand, Hidden, KvCondition, KvVerb, Missing, NEWEST_COMMANDS, NewTokens,
-    NodeCoordinate, NodeUpdate, Outcome, PIECE_MAX, Piece, Prune, QueryBody, QueryCommand, RESTORE_MAX, ROOTS_MAX,
-    Refusal, Registration, RestoreCommand, RowVerb, TxnFault, TxnOp, TxnOutcome, TxnRow, Write, entry_beginning,
-    known_entry,
+    CommercialSettings, ConnectCommand, DECISION_COMMANDS, DecisionCommand, DecisionVerb, Hidden, KvCondition, KvVerb,
+    Missing, NEWEST_COMMANDS, NewTokens, NodeCoordinate, NodeUpdate, Outcome, PIECE_MAX, Piece, Prune, QueryBody,
+    QueryCommand, RESTORE_MAX, ROOTS_MAX, Refusal, Registration, RestoreCommand, RowVerb, SECRET_COMMANDS, TxnFault,
+    TxnOp, TxnOutcome, TxnRow, Write, entry_beginning, known_entry,
 };
 pub use config_entry::CHAIN_KINDS;
 pub use excerpt::Excerpt;
@@ -45,5 +46,5 @@ pub use query::Resolved;
 pub use row_change::{CheckChange, RowChange};
 pub use session::SessionChange;
 pub use state::Registry;
-pub use table::{AutopilotRow, ConfigRow, QueryRow, ServiceRow};
+pub use table::{AutopilotRow, ConfigRow, DecisionRow, QueryRow, ServiceRow};
 pub use topic::{AclTopic, ChangedTopics, Topic};

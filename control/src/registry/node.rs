@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use callboard_proto::check::SERF_HEALTH;
-use callboard_proto::{CheckStatus, Index, Node, NodeName};
+use callboard_proto::{CheckStatus, Index, InstanceId, Node, NodeName};
 
 use super::command::{NodeUpdate, Outcome, Refusal};
 use super::state::{Change, Registry};
@@ -61,7 +61,7 @@ impl Registry {
         node.created = known.as_ref().map_or(change.at, |known| known.created);
         node.modified = change.touch_on(key, Topic::Nodes);
         self.table_indexes.nodes = change.at;
-        if let Some(known) = known {
+        if let Some(known) = &known {
             self.node_ids.remove(&(known.id.clone(), key.clone()));
         }
         if !node.id.is_empty() {
@@ -69,6 +69,9 @@ impl Registry {
         }
         self.nodes.insert(key.clone(), Arc::new(node));
         self.bump_services_on(key, change);
+        if known.is_none() {
+            self.note_node_returned(key, change);
+        }
     }
 
     pub(super) fn deregister_node(&mut self, node: &NodeName, change: &mut Change<'_>) -> Outcome {
@@ -86,6 +89,7 @@ impl Registry {
         for id in checks {
             self.remove_check(&key, &id, change);
         }
+        self.note_gone(&key, &InstanceId::none(), change);
         self.remove_coordinate(&key, change);
         if let Some(node) = self.nodes.remove(&key) {
             self.node_ids.remove(&(node.id.clone(), key.clone()));

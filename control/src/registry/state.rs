@@ -9,8 +9,8 @@ use callboard_proto::{Check, CheckId, Index, Instance, InstanceId, Node, NodeNam
 use imbl::{OrdMap, OrdSet};
 
 use super::table::{
-    AclTables, AutopilotRow, ConfigTable, ConnectTable, CoordinateTable, KvKey, MeshTable, QueryTable, ServiceRow,
-    SlotTable, Staged, TableIndexes, Tombstones,
+    AclTables, AutopilotRow, ConfigTable, ConnectTable, CoordinateTable, DecisionRow, KvKey, MeshTable, QueryTable,
+    ServiceRow, SlotTable, Staged, TableIndexes, Tombstones,
 };
 use super::topic::{ChangedTopics, Topic};
 
@@ -27,6 +27,8 @@ pub struct Registry {
     pub(super) checks: OrdMap<(NodeName, InstanceId, CheckId), Arc<Check>>,
     /// The instance of each check; check ids are unique on a node.
     pub(super) check_owners: OrdMap<(NodeName, CheckId), InstanceId>,
+    /// By node and instance (none for the node itself).
+    pub(super) decisions: OrdMap<(NodeName, InstanceId), Arc<DecisionRow>>,
     pub(super) kv: OrdMap<KvKey, Arc<KvEntry>>,
     pub(super) sessions: OrdMap<Text, Arc<SessionRow>>,
     /// The sessions of each node.

@@ -38,6 +38,8 @@ pub enum Topic {
     Autopilot,
     /// The coordinate of any node.
     Coordinates,
+    /// Any decision of an operator, and whether its subject is registered.
+    Decisions,
     /// Every key with a prefix. Readers wait on it; writes report [`Topic::Key`].
     KeyPrefix(Text),
 }

@@ -26,7 +26,9 @@ use super::self_registration::keep_registered;
 use crate::acl::Acl;
 use crate::change_log::ChangeLog;
 use crate::check::{CheckSettings, Checks, watch};
-use crate::cluster::{AccessControl, Cluster, HeartbeatOutcome, LeaderMemory, PresenceId, RpcTls, retry_join};
+use crate::cluster::{
+    AccessControl, Cluster, HeartbeatOutcome, LeaderMemory, PresenceId, RpcTls, expire_decisions, retry_join,
+};
 use crate::config::{ClusterSettings, Config};
 use crate::config_services::{ConfigServices, lacks_local_state};
 use crate::connect::Authority;
@@ -234,6 +236,7 @@ impl Server {
             tasks.spawn(warn_of_anonymous_writes(cluster.clone(), acl.clone(), stop.clone()));
             tasks.spawn(acl::delete_expired_tokens(cluster.clone(), acl::now, stop.clone()));
         }
+        tasks.spawn(expire_decisions(cluster.clone(), stop.clone()));
         tasks.spawn(acl::follow_leader(acl.clone(), cluster.clone(), stop.clone()));
         tasks.spawn(watch(checks, stop.clone()));
         if !cluster.observes() {

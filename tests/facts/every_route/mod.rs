@@ -46,6 +46,7 @@ const DURATIONS: &[(&str, Form)] = &[
     ("CheckUpdateInterval", Text),
     ("ConnectTimeout", Text),
     ("DeregisterCriticalServiceAfter", Text),
+    ("ForgetAfter", Text),
     ("IdleTimeout", Text),
     ("IntermediateCertTTL", Text),
     ("Interval", Text),

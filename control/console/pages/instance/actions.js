@@ -1,21 +1,18 @@
 // @ts-check
 // What an operator can do with an instance. Each dialog says what happens, which depends on who keeps the instance registered.
 
-import { get, url, write } from "../../lib/api.js";
+import { url, write } from "../../lib/api.js";
 import { html, useState } from "../../lib/ui.js";
 import { Action } from "../../parts/action.js";
 import { Code } from "../../parts/page.js";
 import { isMaintenance } from "../../parts/status.js";
+import { endMaintenance, startMaintenance } from "./decisions.js";
 import { Drain } from "./drain.js";
+import { Weight } from "./weight.js";
 
 /** @typedef {import("../service/service.js").Entry} Entry */
 /** @typedef {import("./keeper.js").Keeper} Keeper */
 /** @typedef {{ entry: Entry, keeper: Keeper }} Props */
-
-/** @param {Entry} entry @param {boolean} enable @param {string} [reason] */
-export function setMaintenance({ Node, Service }, enable, reason = "") {
-  return write(url`/v1/agent/service/maintenance/${Service.ID}?node=${Node.Node}&enable=${String(enable)}&reason=${reason}`);
-}
 
 /** @param {Entry} entry */
 export function deregister({ Node, Service }) {
@@ -23,7 +20,7 @@ export function deregister({ Node, Service }) {
 }
 
 /** What happens after an instance is removed. @param {Props} props */
-export function AfterRemoval({ entry, keeper }) {
+function AfterRemoval({ entry, keeper }) {
   const { Node, Service } = entry;
   if (keeper.kind === "application") return html`<p>The application registers itself again as long as it runs. Stop it to remove the instance for good.</p>`;
   if (keeper.kind === "agent") {
@@ -42,12 +39,12 @@ export function Actions({ entry, keeper }) {
   const ofNode = !inMaintenance && entry.Checks.some(isMaintenance);
   return html`
     ${inMaintenance
-      ? html`<${Action} label="End maintenance" title="End maintenance of ${entry.Service.ID}?" run=${() => setMaintenance(entry, false)} done="Maintenance has ended.">
+      ? html`<${Action} label="End maintenance" title="End maintenance of ${entry.Service.ID}?" run=${() => endMaintenance(entry.Node.Node, entry.Service.ID)} done="Maintenance has ended.">
           <p>Callers and DNS use the instance again if its other checks pass.</p>
-          ${keeper.kind === "agent" && html`<p>Maintenance that was started on ${entry.Node.Node} comes back, and ends only there:</p><${Code} text=${`callboard maint -disable -service=${quote(entry.Service.ID)}`} />`}
+          ${keeper.kind === "agent" && html`<p>Maintenance that <code>callboard maint</code> started on ${entry.Node.Node} comes back, and ends only there:</p><${Code} text=${`callboard maint -disable -service=${quote(entry.Service.ID)}`} />`}
         <//>`
       : html`<${Maintenance} entry=${entry} ofNode=${ofNode} />`}
-    <${Weight} entry=${entry} keeper=${keeper} />
+    <${Weight} entry=${entry} />
     <${Drain} entry=${entry} keeper=${keeper} />
     <${Action} label="Deregister" confirm="Deregister" title="Deregister ${entry.Service.ID}?" danger run=${() => deregister(entry)} done="${entry.Service.ID} is deregistered.">
       <p>The instance and its checks leave the catalog at once. Calls in flight go on; to let callers leave first, drain it.</p>
@@ -62,48 +59,16 @@ function Maintenance({ entry, ofNode }) {
     label="Maintenance"
     confirm="Start maintenance"
     title="Take ${entry.Service.ID} out of use?"
-    run=${() => setMaintenance(entry, true, reason)}
+    run=${() => startMaintenance(entry.Node.Node, entry.Service.ID, reason)}
     done="${entry.Service.ID} is in maintenance."
     disabled=${ofNode}
     why="The whole node is in maintenance"
   >
-    <p>Callers and DNS stop using the instance. It stays registered, and its checks go on. It comes back when you end the maintenance.</p>
+    <p>Callers and DNS stop using the instance. It stays registered, and its checks go on. It stays out of use until you end the maintenance, also if it restarts.</p>
     <label class="field">
       <span>Reason</span>
       <input value=${reason} autofocus onInput=${(/** @type {{ currentTarget: HTMLInputElement }} */ event) => setReason(event.currentTarget.value)} />
       <small>Shown to everyone who looks at the instance.</small>
-    </label>
-  <//>`;
-}
-
-/** @param {Props} props */
-function Weight({ entry, keeper }) {
-  const { Node, Service } = entry;
-  const [weight, setWeight] = useState(Service.Weights.Passing);
-  const run = async () => {
-    const Weights = { ...Service.Weights, Passing: weight };
-    if (keeper.kind === "catalog") {
-      const { ID, Service: Name, ...rest } = Service;
-      return write("/v1/catalog/register", { Node: Node.Node, Address: Node.Address, SkipNodeUpdate: true, Service: { ...rest, ID, Service: Name, Weights } });
-    }
-    // The agent's own services are registered without a node; with one, it would leave them to the application.
-    const scope = keeper.kind === "this agent" ? "" : url`?node=${Node.Node}`;
-    const { Service: Name, ContentHash, Datacenter, Namespace, Partition, PeerName, CreateIndex, ModifyIndex, ...now } = await get(url`/v1/agent/service/${Service.ID}` + scope);
-    return write("/v1/agent/service/register" + scope, { ...now, Name, Weights });
-  };
-  return html`<${Action}
-    label="Weight"
-    confirm="Set the weight"
-    title="Weight of ${Service.ID}"
-    run=${run}
-    done="The weight is ${weight}."
-    disabled=${keeper.kind === "agent"}
-    why="The agent on ${Node.Node} has the definition of this instance: change the weight there"
-  >
-    <p>An instance with weight 2 gets twice the calls of one with weight 1. ${keeper.kind === "application" && "The application sets its own weight again when it starts."}</p>
-    <label class="field">
-      <span>Weight</span>
-      <input type="number" min="1" max="65535" required value=${weight} autofocus onInput=${(/** @type {{ currentTarget: HTMLInputElement }} */ event) => setWeight(event.currentTarget.valueAsNumber)} />
     </label>
   <//>`;
 }

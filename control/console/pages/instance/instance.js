@@ -10,6 +10,7 @@ import { Empty, Heading, Properties, Show } from "../../parts/page.js";
 import { isMaintenance, StatusBadge, worst } from "../../parts/status.js";
 import { addressOf } from "../service/instances.js";
 import { Actions } from "./actions.js";
+import { isDrained } from "./decisions.js";
 import { History } from "./history.js";
 import { keeperOf } from "./keeper.js";
 
@@ -25,7 +26,7 @@ export default function Instance({ params: { name, node, id } }) {
   return html`<${Heading}
       title=${id}
       up=${{ label: name, href: link`services/${name}` }}
-      facts=${entry && html`<${StatusBadge} status=${worst(entry.Checks)} /><span class="mono">${addressOf(entry)}</span><span>on <a href=${link`nodes/${node}`}>${node}</a></span>`}
+      facts=${entry && html`<${StatusBadge} status=${worst(entry.Checks)} children=${isDrained(entry.Checks) ? "Drained" : undefined} /><span class="mono">${addressOf(entry)}</span><span>on <a href=${link`nodes/${node}`}>${node}</a></span>`}
     >
       ${entry && keeper && keeper.kind !== "cluster" && html`<${Actions} entry=${entry} keeper=${keeper} />`}
     <//>

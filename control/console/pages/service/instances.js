@@ -9,6 +9,7 @@ import { Empty, Filter } from "../../parts/page.js";
 import { isMaintenance, rank, StatusBadge, worst } from "../../parts/status.js";
 import { Table } from "../../parts/table.js";
 import { successColumn } from "../../parts/traffic.js";
+import { isDrained } from "../instance/decisions.js";
 
 /** @typedef {import("./service.js").Entry} Entry */
 /** @typedef {import("../../parts/traffic.js").Endpoint} Endpoint */
@@ -36,7 +37,7 @@ const COLUMNS = [
     key: "status",
     label: "Status",
     width: "8.5rem",
-    cell: (row) => (isEjected(row) ? html`<${StatusBadge} status="warning">Ejected<//>` : html`<${StatusBadge} status=${worst(row.Checks)} />`),
+    cell: (row) => (isEjected(row) ? html`<${StatusBadge} status="warning">Ejected<//>` : html`<${StatusBadge} status=${worst(row.Checks)} children=${isDrained(row.Checks) ? "Drained" : undefined} />`),
     order: (a, b) => rank(worst(b.Checks)) - rank(worst(a.Checks)) || Number(isEjected(b)) - Number(isEjected(a)) || byName(a.Service.ID, b.Service.ID),
   },
   { key: "address", label: "Address", kind: "medium", width: "11.5rem", cell: (row) => html`<span class="mono">${addressOf(row)}</span>`, order: (a, b) => byName(addressOf(a), addressOf(b)) },

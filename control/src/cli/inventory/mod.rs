@@ -2,9 +2,10 @@
 //! is, and what changed.
 //!
 //! `model` reads the catalog, `rows` makes rows of it, `view` prints them once or after each change, and `history` prints the
-//! change log. `instance` changes an instance at the place that keeps it registered.
+//! change log. `instance` and `maintenance` change instances and nodes, by `decisions`.
 
 pub(super) mod checks;
+mod decisions;
 pub(super) mod events;
 mod follow;
 mod history;

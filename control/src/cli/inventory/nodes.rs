@@ -4,9 +4,10 @@ use callboard_proto::CheckStatus;
 use clap::Subcommand;
 use serde_json::{Value, json};
 
+use super::decisions;
 use super::history::{History, changes};
 use super::listing::Listing;
-use super::maintenance::Maintenance;
+use super::maintenance::{Maintenance, Subject, end_for_deregistered};
 use super::model::{self, Node};
 use super::rows::{self, CHECKS, INSTANCES, NODES};
 use crate::cli::check_output::fill_outputs;
@@ -69,12 +70,7 @@ pub(in crate::cli) async fn run(nodes: Nodes) -> CommandResult {
             NODES.watch(&listing.client.api()?, Target::new(model::NODES), &listing.shape, rows).await
         }
         Nodes::History { node, history } => history.print(changes().parameter("node", node)).await,
-        Nodes::Maintenance { node, flags, client } => {
-            let api = client.api()?;
-            let node = Node::named(&api, &node).await?;
-            let is_local = node.is_contacted(&api).await?;
-            flags.set(&api, Target::new("/v1/agent/maintenance"), &node.name, &node, is_local).await.map(|()| 0)
-        }
+        Nodes::Maintenance { node, flags, client } => maintain(&client.api()?, &node, &flags).await.map(|()| 0),
         Nodes::Remove { node, consent, client } => remove(&client.api()?, &node, &consent).await,
     }
 }
@@ -96,6 +92,19 @@ async fn get(name: &str, listing: &Listing) -> CommandResult {
         layout.print(&rows, shape)?;
     }
     Ok(0)
+}
+
+async fn maintain(api: &Api, name: &str, maintenance: &Maintenance) -> Result<(), Failure> {
+    let node = match Node::named(api, name).await {
+        Err(failure) if maintenance.disable && failure.kind == Kind::NotFound => {
+            let decided = decisions::of_deregistered(api, "").await?;
+            let decision = decided.iter().find(|row| row.node.eq_ignore_ascii_case(name)).ok_or(failure)?;
+            return end_for_deregistered(api, &decision.node, "").await;
+        }
+        found => found?,
+    };
+    let is_local = node.is_contacted(api).await?;
+    maintenance.set(&Subject { api, node: &node, instance: "", is_local }).await
 }
 
 async fn remove(api: &Api, name: &str, consent: &Consent) -> CommandResult {

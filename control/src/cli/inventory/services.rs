@@ -7,6 +7,7 @@ use clap::Subcommand;
 use serde::Deserialize;
 use serde_json::Value;
 
+use super::decisions::{self, Expiry};
 use super::history::{History, changes};
 use super::instance::Which;
 use super::listing::Listing;
@@ -14,10 +15,10 @@ use super::maintenance::Maintenance;
 use super::model::{self, Node, unknown};
 use super::rows::{self, INSTANCES, SERVICES};
 use crate::cli::check_output::fill_outputs;
-use crate::cli::client::Target;
+use crate::cli::client::{ClientFlags, Target};
 use crate::cli::confirm::Consent;
 use crate::cli::error::CommandResult;
-use crate::cli::flags::time;
+use crate::cli::flags::{ListFlag, time};
 use crate::cli::output::text;
 
 const HEALTH: &str = "/v1/health/service/";
@@ -55,13 +56,15 @@ pub(in crate::cli) enum Operation {
         #[command(flatten)]
         which: Which,
     },
-    /// Take an instance out of use, wait for calls in flight, and deregister it
+    /// Take an instance out of use, wait, and deregister it unless it would return
     Drain {
         /// Time for calls in flight
         #[arg(long, value_name = "TIME", default_value = "30s")]
         wait: String,
         #[command(flatten)]
         consent: Consent,
+        #[command(flatten)]
+        expiry: Expiry,
         #[command(flatten)]
         which: Which,
     },
@@ -70,11 +73,23 @@ pub(in crate::cli) enum Operation {
         /// Weight while a check has the status warning [default: unchanged]
         #[arg(long, value_name = "WEIGHT")]
         warning: Option<u16>,
+        /// Use the weights of the registration again
+        #[arg(long, conflicts_with_all = ["weight", "warning", "forget_after"])]
+        reset: bool,
+        #[command(flatten)]
+        expiry: Expiry,
         #[command(flatten)]
         which: Which,
         /// Weight from 1 to 65535; 2 gets twice the calls of 1
-        #[arg(value_parser = weight)]
-        weight: u16,
+        #[arg(value_parser = weight, required_unless_present = "reset")]
+        weight: Option<u16>,
+    },
+    /// List the maintenance, drains and weights that operators have set
+    Decisions {
+        #[command(flatten)]
+        shape: ListFlag,
+        #[command(flatten)]
+        client: ClientFlags,
     },
 }
 
@@ -119,14 +134,16 @@ pub(in crate::cli) async fn run(operation: Operation) -> CommandResult {
             INSTANCES.watch(&listing.client.api()?, Target::of(HEALTH, &service), &listing.shape, rows).await
         }
         Operation::History { service, history } => history.print(changes().parameter("service", service)).await,
-        Operation::Maintenance { flags, which } => which.find().await?.maintain(&flags).await.map(|()| 0),
-        Operation::Drain { wait, consent, which } => {
+        Operation::Maintenance { flags, which } => which.maintain(&flags).await.map(|()| 0),
+        Operation::Drain { wait, consent, expiry, which } => {
             let wait = time("-wait", &wait)?;
-            which.find().await?.drain(wait, &consent).await.map(|()| 0)
+            which.drain(wait, &consent, &expiry).await.map(|()| 0)
         }
-        Operation::Weight { warning, which, weight } => {
-            which.find().await?.set_weight(weight, warning).await.map(|()| 0)
+        Operation::Weight { weight: Some(weight), warning, expiry, which, .. } => {
+            which.find().await?.set_weight(weight, warning, &expiry).await.map(|()| 0)
         }
+        Operation::Weight { weight: None, which, .. } => which.reset_weight().await.map(|()| 0),
+        Operation::Decisions { shape, client } => decisions::list(&client.api()?, &shape).await,
     }
 }
 

@@ -158,7 +158,7 @@ impl Feed {
             return Ok(());
         }
         if let Some(rows) = rows {
-            let excerpt: Excerpt = postcard::from_bytes(&rows).map_err(|error| error.to_string())?;
+            let excerpt = Excerpt::decode(rows).map_err(|error| error.to_string())?;
             let registry = Registry::from(excerpt);
             let guarded = registry.acl_policy(MANAGEMENT).is_some();
             is_news = self.guarded.swap(guarded, Ordering::AcqRel) != guarded;

@@ -7,6 +7,7 @@ pub(crate) mod changes;
 pub(crate) mod config_entry;
 pub(crate) mod connect;
 pub(crate) mod coordinate;
+pub(crate) mod decisions;
 pub(crate) mod event;
 pub(crate) mod gateway;
 pub(crate) mod health;

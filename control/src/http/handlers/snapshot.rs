@@ -59,7 +59,7 @@ async fn restore(call: &mut Call<'_>) -> Result<Response, Failure> {
     let bytes = archive.len();
     let unpacked = run_on_thread(move || snapshot::read(&archive)).await?;
     if !call.api.cluster.all_read(Registry::commands_in(&unpacked.state), Duration::ZERO).await {
-        let reason = "the snapshot contains secrets of tokens, which a server of an earlier release cannot read; upgrade all servers first";
+        let reason = "the snapshot contains secrets of tokens or operators' decisions, which a server of an earlier release cannot read; upgrade all servers first";
         return Err(Failure::BadRequest(reason.to_owned()));
     }
     call.api.cluster.restore(&unpacked.state).await?;

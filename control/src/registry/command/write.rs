@@ -12,6 +12,7 @@ use super::acl::AclCommand;
 use super::autopilot::AutopilotCommand;
 use super::connect::ConnectCommand;
 use super::coordinate::NodeCoordinate;
+use super::decision::DecisionCommand;
 use super::kv::KvCondition;
 use super::query::QueryCommand;
 use super::registration::{Missing, Prune, Registration};
@@ -120,4 +121,6 @@ pub enum Command {
     Autopilot(AutopilotCommand),
     /// Updates the network coordinates of nodes.
     SetCoordinates(Vec<NodeCoordinate>),
+    /// Makes or ends a decision of an operator.
+    Decide(DecisionCommand),
 }

@@ -3,6 +3,7 @@
 mod acl;
 mod config_entries;
 mod coordinates;
+mod decisions;
 mod excerpt;
 mod mesh;
 mod nodes;
@@ -252,6 +253,7 @@ fn command() -> impl Strategy<Value = Command> {
         3 => proptest::collection::vec(txn::op(), 0..5).prop_map(Command::Txn),
         4 => queries::command().prop_map(Command::Query),
         2 => proptest::collection::vec(coordinates::row(), 1..4).prop_map(Command::SetCoordinates),
+        6 => decisions::command(),
         8 => acl::command(),
         2 => autopilot_command().prop_map(Command::Autopilot),
     ]

@@ -1,4 +1,6 @@
 //! Maintenance mode of a node or an instance: a critical check that an operator sets and removes.
+//!
+//! As in Consul, it is part of the registration and ends with it. Removing the check also ends a maintenance of `decisions`.
 
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::check::NewCheck;
@@ -6,7 +8,7 @@ use callboard_proto::api::query::parse_bool;
 use callboard_proto::api::valid;
 use callboard_proto::check::{CheckOwner, NODE_MAINTENANCE, SERVICE_MAINTENANCE};
 use callboard_proto::text::{Tags, Text};
-use callboard_proto::{Check, CheckId, CheckStatus, Index, InstanceId, ServiceName};
+use callboard_proto::{Check, CheckId, CheckStatus, Index, InstanceId, NodeName, ServiceName};
 
 use super::instances::{local, unknown_instance};
 use crate::http::reply::{self, Failure, Response};
@@ -55,40 +57,45 @@ async fn service_maintenance(call: &Call<'_>) -> Result<Response, Failure> {
         return Err(Failure::NotFound(unknown_instance(id)));
     };
     access.permit(Resource::Service, instance.service.as_str(), Level::Write)?;
-    maintenance(call, format!("{SERVICE_MAINTENANCE}{id}"), "Service Maintenance Mode", instance.id.clone(), enable)
-        .await
+    maintenance(call, instance.id.clone(), enable).await
 }
 
 async fn node_maintenance(call: &Call<'_>) -> Result<Response, Failure> {
     let enable = enable(call)?;
     call.permit(Resource::Node, call.scope()?.node.name.as_str(), Level::Write)?;
-    maintenance(call, NODE_MAINTENANCE.to_owned(), "Node Maintenance Mode", InstanceId::none(), enable).await
+    maintenance(call, InstanceId::none(), enable).await
 }
 
-async fn maintenance(
-    call: &Call<'_>,
-    id: String,
-    name: &str,
-    instance: InstanceId,
-    enable: bool,
-) -> Result<Response, Failure> {
+async fn maintenance(call: &Call<'_>, instance: InstanceId, enable: bool) -> Result<Response, Failure> {
     let scope = call.scope()?;
-    let id = CheckId::parse(&id).map_err(|error| Failure::BadRequest(format!("Invalid check: {error}")))?;
     let node = scope.node.name.clone();
-    if !enable {
-        call.write_as(scope.owner, Command::DeregisterCheck { node, id, missing: Missing::Ignore }).await?;
-        return Ok(reply::empty());
-    }
-    let of = if instance.is_none() { "node" } else { "service" };
+    let command = if enable {
+        let checks = vec![NewCheck { check: maintenance_check(call, node, instance)?, status_given: true }];
+        let (node, node_update) = (scope.node, scope.update);
+        Command::Register(Box::new(Registration { node, node_update, instance: None, checks, checks_replace: false }))
+    } else {
+        Command::DeregisterCheck { node, id: check_id(&instance)?, missing: Missing::Ignore }
+    };
+    call.write_as(scope.owner, command).await?;
+    Ok(reply::empty())
+}
+
+/// The maintenance check of an instance, or of the node if the instance is none, with the request's `?reason=`.
+pub(in crate::http) fn maintenance_check(
+    call: &Call<'_>,
+    node: NodeName,
+    instance: InstanceId,
+) -> Result<Check, Failure> {
+    let (of, name) =
+        if instance.is_none() { ("node", "Node Maintenance Mode") } else { ("service", "Service Maintenance Mode") };
     let default =
         format!("Maintenance mode is enabled for this {of}, but no reason was provided. This is a default message.");
-    let notes = valid::text("reason", call.params.filled("reason").unwrap_or(&default), 64 * 1024)?;
-    let check = Check {
+    Ok(Check {
         node,
-        id,
+        id: check_id(&instance)?,
         name: name.into(),
         status: CheckStatus::Critical,
-        notes,
+        notes: valid::text("reason", call.params.filled("reason").unwrap_or(&default), 64 * 1024)?,
         output: Text::default(),
         instance,
         service: ServiceName::none(),
@@ -99,14 +106,10 @@ async fn maintenance(
         owner: CheckOwner::Agent,
         created: Index::ZERO,
         modified: Index::ZERO,
-    };
-    let registration = Registration {
-        node: scope.node,
-        node_update: scope.update,
-        instance: None,
-        checks: vec![NewCheck { check, status_given: true }],
-        checks_replace: false,
-    };
-    call.write_as(scope.owner, Command::Register(Box::new(registration))).await?;
-    Ok(reply::empty())
+    })
+}
+
+fn check_id(instance: &InstanceId) -> Result<CheckId, Failure> {
+    let id = if instance.is_none() { NODE_MAINTENANCE.to_owned() } else { format!("{SERVICE_MAINTENANCE}{instance}") };
+    CheckId::parse(&id).map_err(|error| Failure::BadRequest(format!("Invalid check: {error}")))
 }

@@ -10,6 +10,7 @@ use callboard_proto::api::agent::{AgentService, ServiceRequest};
 use callboard_proto::api::decode::{Unknown, from_slice};
 use callboard_proto::api::query::{ReadOptions, parse_bool};
 use callboard_proto::duration::GoDuration;
+use callboard_proto::instance::STARTED_META;
 use callboard_proto::text::Text;
 use callboard_proto::{CheckId, InstanceId};
 use http::{HeaderName, HeaderValue};
@@ -121,6 +122,9 @@ async fn service(call: &Call<'_>) -> Result<Response, Failure> {
             return Err(Failure::NotFound(format!("unknown service ID: {id}")));
         };
         access.permit(Resource::Service, instance.service.as_str(), Level::Read)?;
+        // The SDK compares this with its definition, and would register again whenever it saw an operator's weights.
+        let is_of_sdk = instance.meta.get(STARTED_META).is_some();
+        let instance = registry.registration(&scope.node.name, &instance.id).filter(|_| is_of_sdk).unwrap_or(instance);
         let mut service = AgentService::of(instance, call.api.datacenter());
         let hash = content_hash(&service);
         if seen == Some(&hash) {
