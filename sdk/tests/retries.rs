@@ -92,7 +92,8 @@ async fn refusals_do_not_use_up_attempts_and_only_a_dead_application_is_ejected_
 #[tokio::test(start_paused = true)]
 async fn the_last_refusal_is_returned_at_once_and_without_its_mark() {
     let never = |world: &World| HttpSettings { retry: RetryPolicy::never(), ..world.settings() };
-    let cases: [(fn(&World) -> HttpSettings, _, _); 3] = [
+    type Settings = fn(&World) -> HttpSettings;
+    let cases: [(Settings, _, _); 3] = [
         (World::settings, RetryBudget::default(), "two"),
         (World::settings, RetryBudget::new(0.0, 0), "one"),
         (never, RetryBudget::default(), "one"),

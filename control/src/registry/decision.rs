@@ -25,7 +25,7 @@ impl Registry {
                 debug_assert_eq!(subject_of(&check.id).as_ref(), Some(&place.1), "the id is that of Consul's check");
                 self.current(&place).map(|row| DecisionRow { maintenance: Some(check.into()), forget_after, ..row })
             }
-            (DecisionVerb::Weigh { .. }, _) if place.1.is_none() => Err(Refusal::UnknownInstance(place.1.clone())),
+            (DecisionVerb::Weigh { .. }, _) if place.1.is_none() => Err(Refusal::UnknownInstance(place.1)),
             (DecisionVerb::Weigh { passing, warning, forget_after }, _) => self.current(&place).map(|row| {
                 DecisionRow { passing: Some(passing), warning: warning.or(row.warning), forget_after, ..row }
             }),

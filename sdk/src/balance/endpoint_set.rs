@@ -83,6 +83,11 @@ impl EndpointSet {
         }
     }
 
+    /// Returns all positions, from the `start`-th on and around.
+    pub(super) fn around(&self, start: u32) -> impl Iterator<Item = usize> {
+        (start..self.len()).chain(0..start.min(self.len())).map(|nth| self.at(nth))
+    }
+
     /// Returns the weight of the `nth` endpoint, which is above 0; `nth` must be below [`Self::len`].
     #[inline]
     #[must_use]

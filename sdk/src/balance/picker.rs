@@ -135,8 +135,6 @@ impl<'a> PickContext<'a> {
     #[cold]
     #[must_use]
     pub fn first_allowed(&self, set: &EndpointSet, request: &PickRequest<'_>, start: u32) -> Option<usize> {
-        let len = set.len();
-        let start = start.min(len);
-        (start..len).chain(0..start).map(|nth| set.at(nth)).find(|position| self.allows(set, request, *position))
+        set.around(start).find(|position| self.allows(set, request, *position))
     }
 }

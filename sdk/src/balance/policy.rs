@@ -7,7 +7,6 @@ mod alias_table;
 mod bounded;
 mod dx_hash;
 mod envoy_ring;
-mod fast_remainder;
 mod ketama;
 mod least_request;
 mod load_totals;

@@ -94,7 +94,7 @@ impl<B: Body + Unpin, G: Hold + Unpin> Body for HeldBody<B, G> {
             Poll::Ready(None) => this.end(None),
             // Some readers check `is_end_stream` and never poll past the last frame.
             Poll::Ready(Some(Ok(frame))) if frame.is_trailers() || this.body.is_end_stream() => {
-                this.end(frame.trailers_ref())
+                this.end(frame.trailers_ref());
             }
             Poll::Ready(Some(Ok(_))) | Poll::Pending => {}
         }

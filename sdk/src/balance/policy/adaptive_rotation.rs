@@ -14,7 +14,7 @@ use super::weighted_round_robin::weighted_round_robin;
 use crate::endpoint::EndpointStats;
 
 /// The number of peers with which an endpoint is compared.
-const PEERS: u32 = 3;
+const PEERS: usize = 3;
 /// Turns taken before the call goes to the peer that was better than the last of them.
 const TURNS_MAX: u32 = 4;
 /// Added to both response times before they are compared, in microseconds: smaller differences are noise.
@@ -32,21 +32,6 @@ const BUSIER_MIN: f32 = 1.5;
 #[derive(Debug)]
 pub(super) struct AdaptiveRotation(Rotation);
 
-/// Calls in flight at an endpoint, and its weight.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Busy {
-    pub(super) in_flight: f32,
-    pub(super) weight: f32,
-}
-
-impl Busy {
-    /// Reports whether it has clearly more in flight for its weight.
-    pub(super) fn exceeds(self, other: Self, factor: f32) -> bool {
-        let one_call = self.weight.max(other.weight);
-        self.in_flight * other.weight > factor * other.in_flight * self.weight + one_call
-    }
-}
-
 impl AdaptiveRotation {
     /// Builds it; `None` for an empty set.
     pub(super) fn new(set: &EndpointSet, seed: u64) -> Option<Self> {
@@ -62,11 +47,10 @@ impl Picker for AdaptiveRotation {
             let position = self.0.pick(set, request, context)?;
             // Not a turn of its own, which the rotation would lose.
             let random = context.peek_random();
-            let start = hash::below(random as u32, set.len());
-            let peers = (start..set.len()).chain(0..start).map(|nth| set.at(nth)).filter(|peer| *peer != position);
-            let mut peers = peers.filter(|peer| context.allows(set, request, *peer)).take(PEERS as usize);
+            let peers = set.around(hash::below(random as u32, set.len()));
+            let peers = peers.filter(|peer| *peer != position && context.allows(set, request, *peer));
             let luck = (random >> 40) as f32 / (1u32 << 24) as f32;
-            better = peers.find(|peer| gives_way(set, position, *peer, now, luck));
+            better = peers.take(PEERS).find(|peer| gives_way(set, position, *peer, now, luck));
             if better.is_none() {
                 return Some(position);
             }
@@ -78,12 +62,15 @@ impl Picker for AdaptiveRotation {
 /// Reports whether an endpoint loses its turn because of a peer. `luck` is random, from 0 to 1.
 fn gives_way(set: &EndpointSet, position: usize, peer: usize, now: u64, luck: f32) -> bool {
     let (Some(own), Some(other)) = (set.stats(position), set.stats(peer)) else { return false };
-    let busy = |stats: &EndpointStats, position| Busy {
-        in_flight: stats.in_flight() as f32,
-        weight: set.weight_at(position) as f32,
-    };
-    let is_busier = busy(own, position).exceeds(busy(other, peer), BUSIER_MIN) && may_relieve(other, own, now);
-    is_busier || luck >= (SLOWER_MIN / slower(own, other, now)).powi(6)
+    is_busier(set, (position, own.in_flight()), (peer, other.in_flight()), BUSIER_MIN) && may_relieve(other, own, now)
+        || luck >= (SLOWER_MIN / slower(own, other, now)).powi(6)
+}
+
+/// Compares two positions with their calls in flight: whether the first has more per weight than `factor` times the second,
+/// plus one call of the lighter one.
+pub(super) fn is_busier(set: &EndpointSet, one: (usize, u64), other: (usize, u64), factor: f32) -> bool {
+    let (weight, other_weight) = (set.weight_at(one.0) as f32, set.weight_at(other.0) as f32);
+    one.1 as f32 * other_weight > factor * other.1 as f32 * weight + weight.max(other_weight)
 }
 
 /// Reports whether `helper` may take calls from a busier endpoint. It may be idle only because it fails fast, is avoided

@@ -39,8 +39,7 @@ impl LeastRequest {
 
     fn scan(&self, set: &EndpointSet, request: &PickRequest<'_>, context: &mut PickContext<'_>) -> Option<usize> {
         let drawn = self.choices.one(set, request, context)?;
-        let start = hash::below(context.random() as u32, set.len());
-        let others = (start..set.len()).chain(0..start).map(|nth| set.at(nth));
+        let others = set.around(hash::below(context.random() as u32, set.len()));
         let allowed = others.filter(|position| context.allows(set, request, *position));
         Some(allowed.fold(drawn, |best, position| self.less_loaded(set, best, position)))
     }

@@ -9,7 +9,7 @@
 use super::super::endpoint_set::EndpointSet;
 use super::super::picker::{PickContext, Picker};
 use super::super::request::PickRequest;
-use super::adaptive_rotation::{AdaptiveRotation, Busy, may_relieve};
+use super::adaptive_rotation::{AdaptiveRotation, is_busier, may_relieve};
 use crate::endpoint::Offer;
 
 /// Probe results among which the best is picked.
@@ -49,11 +49,10 @@ impl Picker for Prequal {
             if is_usable && context.allows(set, request, position) { set.weight_at(position) } else { 0 }
         };
         let Some(best) = pool.best(now / 1000, weight) else { return Some(proposed) };
-        let busy =
-            |offer: Offer| Busy { in_flight: offer.in_flight() as f32, weight: set.weight_at(offer.position()) as f32 };
+        let load = |offer: Offer| (offer.position(), offer.in_flight().into());
         let chosen = match pool.offer_of(proposed) {
             _ if pool.is_busy() && set.len() > PROBE_RESULTS => best,
-            Some(offer) if busy(offer).exceeds(busy(best), 1.0) => best,
+            Some(offer) if is_busier(set, load(offer), load(best), 1.0) => best,
             Some(offer) if pool.is_busy() && offer.is_slower_than(best) => best,
             Some(offer) => offer,
             None if pool.is_busy() => best,

@@ -7,7 +7,6 @@ use super::super::endpoint_set::EndpointSet;
 use super::super::hash;
 use super::super::picker::{PickContext, Picker};
 use super::super::request::PickRequest;
-use super::fast_remainder::FastRemainder;
 
 /// Turns taken in search of an allowed endpoint before all are visited.
 const TURNS_MAX: u32 = 16;
@@ -16,32 +15,27 @@ const TURNS_MAX: u32 = 16;
 #[derive(Debug)]
 pub(super) struct Rotation {
     slots: Box<[u32]>,
-    len: FastRemainder,
-    has_moving_start: bool,
+    /// How far the start of a round lies from that of the one before, in 1 / 2^32 of a round.
+    shift: u32,
 }
 
 impl Rotation {
     /// Builds the rotation of a list; `None` when it is empty.
     pub(super) fn new(slots: Vec<u32>) -> Option<Self> {
-        let len = u32::try_from(slots.len()).ok().filter(|len| *len > 0)?;
-        Some(Self { slots: slots.into(), len: FastRemainder::by(len), has_moving_start: false })
+        (!slots.is_empty()).then(|| Self { slots: slots.into(), shift: 0 })
     }
 
-    /// Begins each round at another slot, by steps of the golden ratio. In a fixed order, a caller whose requests repeat with the length of a round
-    /// would send all its failing or heavy ones to one endpoint.
+    /// Begins each round at another slot, by steps of the golden ratio. In a fixed order, a caller whose requests repeat
+    /// with the length of a round would send all its failing or heavy ones to one endpoint.
     pub(super) fn with_moving_start(self) -> Self {
-        Self { has_moving_start: true, ..self }
+        Self { shift: (hash::GOLDEN >> 32) as u32, ..self }
     }
 
     #[inline]
-    fn at(&self, turn: u64) -> usize {
-        let mut slot = self.len.of(turn as u32);
-        if self.has_moving_start {
-            let len = self.slots.len() as u32;
-            let phase = u64::from(turn as u32 / len).wrapping_mul(hash::GOLDEN) >> 32;
-            slot = self.len.of(slot + hash::below(phase as u32, len));
-        }
-        self.slots[slot as usize] as usize
+    fn at(&self, turn: u32) -> usize {
+        let len = self.slots.len() as u32;
+        let start = hash::below((turn / len).wrapping_mul(self.shift), len);
+        self.slots[((start + turn % len) % len) as usize] as usize
     }
 }
 
@@ -50,13 +44,13 @@ impl Picker for Rotation {
     fn pick(&self, set: &EndpointSet, request: &PickRequest<'_>, context: &mut PickContext<'_>) -> Option<usize> {
         let mut turn = 0;
         for _ in 0..TURNS_MAX {
-            turn = context.turn();
+            turn = context.turn() as u32;
             let position = self.at(turn);
             if context.allows(set, request, position) {
                 return Some(position);
             }
         }
-        context.first_allowed(set, request, self.len.of(turn as u32) % set.len().max(1))
+        context.first_allowed(set, request, turn % set.len().max(1))
     }
 }
 
