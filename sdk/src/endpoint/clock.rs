@@ -95,7 +95,7 @@ impl Clock {
     }
 
     /// Reads the exact time in microseconds, on the same scale, for the duration of calls. Ticks once a millisecond, so
-    /// that the coarse clock advances wherever calls are timed.
+    /// that the coarse clock advances wherever calls are made.
     #[inline]
     #[must_use]
     pub fn micros(&self) -> u64 {

@@ -2,7 +2,8 @@
 //!
 //! The rule is Finagle's peak EWMA: a sample above the average replaces it; one below lowers it by a share that grows
 //! with the time since the last sample, `1 - exp(-dt / tau)`. Average and time share one word, so both change together
-//! without a lock; nothing is computed when it is read. Written when a call ends.
+//! without a lock; nothing is computed when it is read. Written when a call ends; read by peak EWMA and by
+//! the policies of applications.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 

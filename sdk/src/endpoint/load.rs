@@ -1,7 +1,7 @@
 //! What a pick reads of one endpoint, in four words: calls in flight, how long they take, what the server reports of
 //! itself, and until when it is ejected.
 //!
-//! All other statistics are in `stats`, where no pick looks. The loads of one service lie in a `load_table`.
+//! All other statistics are in `stats`. The loads of one service lie in a `load_table`.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 

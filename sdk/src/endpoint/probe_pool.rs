@@ -1,7 +1,7 @@
 //! The pool of recent probe results of one service: load, age, and how often each may still be used.
 //!
 //! One pool per service and process, shared by all balancers and threads, passed on from snapshot to snapshot. A pick
-//! needs no lock: it takes the least of sixteen ranks on two cache lines, and counts the call it is about to add by one
+//! needs no lock: it takes the least of sixteen ranks, per weight, and counts the call it is about to add by one
 //! compare-and-swap. Losing that race costs nothing: the pick stands, and the winner's count is in the word. Results
 //! are ranked when one arrives, grows too old or was the fastest and is used up, not by each pick. The rule is
 //! Prequal's (Wydrowski et al., NSDI 2024), softened: of the endpoints that are not overloaded and whose latency is

@@ -5,7 +5,7 @@
 pub struct Tally {
     /// Calls that succeeded.
     pub successes: u32,
-    /// Calls that failed, refused connections included.
+    /// Calls that failed or were overdue, refused connections included.
     pub failures: u32,
 }
 
