@@ -145,6 +145,11 @@ impl Forwarder {
         address.map_or(Leader::Unknown, |address| Leader::Remote(RemoteLeader { address, term: now.term }))
     }
 
+    /// The identity of the leader, from the source by which [`Self::while_leading`] gives up.
+    pub(super) fn leader_id(&self) -> Option<u64> {
+        self.leadership.borrow().leader.as_ref().map(|leader| leader.id)
+    }
+
     /// Whether this node is the only member of the log.
     pub(super) fn is_alone(&self) -> bool {
         let status = self.status.borrow();

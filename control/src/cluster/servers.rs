@@ -48,7 +48,7 @@ impl Cluster {
     /// # Errors
     /// See [`Error`] for whether the transfer took effect.
     pub async fn transfer_leader(&self, to: Option<u64>) -> Result<bool, Error> {
-        let leader = || self.status.borrow().leader.as_ref().map(|leader| leader.id);
+        let leader = || self.forwarder.leader_id();
         let before = leader();
         match self.ask_leader(LeaderRequest::TransferLeadership { to }).await {
             Ok(result) => Ok(result == LeaderResult::Confirmed(true)),
