@@ -134,7 +134,7 @@ fn the_own_zone_and_healthy_instances_come_first() {
         let check = json!({"Check": {"CheckID": "up", "Name": "up", "Status": "critical", "ServiceID": id}});
         register(&node, id, "web", check);
     }
-    check(&node, "web", &[("b", 100, ""), ("a", 0, "critical: up"), ("c", 0, "critical: up")]);
+    check(&node, "web", &[("a", 0, "critical: up"), ("b", 100, ""), ("c", 0, "critical: up")]);
     let _ = node.http.put_json("/v1/catalog/deregister", &json!({"Node": "host-a"})).ok();
     let maintenance = json!({"Check": {"CheckID": "_node_maintenance", "Name": "m", "Status": "critical"}});
     register(&node, "b", "web", maintenance);

@@ -90,7 +90,7 @@ impl Member {
     /// # Panics
     /// When the member does not answer.
     pub fn keep_ports(&mut self) {
-        let own = self.http.get("/v1/agent/self").ok().json();
+        let own = own_data(&self.http);
         let server = own["DebugConfig"]["ServerPort"].to_string();
         let gossip = own["Member"]["Port"].to_string();
         self.command.args(["-http-port", &self.http.address.port().to_string()]);
@@ -140,12 +140,16 @@ fn run(command: &mut Command) -> (Process, Http, Option<SocketAddr>, String) {
     let process = Process::start(command);
     let addresses = addresses(&process);
     let http = Http::new(addresses.http);
-    // In a cluster with access control, a restarted client agent allows nothing until a server has responded.
-    let permitted = || Some(http.get("/v1/agent/self")).filter(|reply| reply.status != 403);
-    let own = wait::until("the permission to read the agent", LONG, permitted).ok().json();
+    let own = own_data(&http);
     let member = &own["Member"];
     let gossip = format!("{}:{}", member["Addr"].as_str().expect("an address"), member["Port"]);
     (process, http, addresses.dns, gossip)
+}
+
+/// Reads `/v1/agent/self`. In a cluster with access control, a client agent allows nothing until it knows the leader's rules.
+fn own_data(http: &Http) -> Value {
+    let permitted = || Some(http.get("/v1/agent/self")).filter(|reply| reply.status != 403);
+    wait::until("the permission to read the agent", LONG, permitted).ok().json()
 }
 
 /// A JSON string.
