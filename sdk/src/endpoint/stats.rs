@@ -43,6 +43,7 @@ pub enum Outcome {
 
 /// Holds the live statistics of one endpoint.
 #[derive(Debug)]
+#[repr(C)]
 pub struct EndpointStats {
     cell: Cell,
     key: EndpointKey,
