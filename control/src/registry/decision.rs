@@ -21,8 +21,10 @@ impl Registry {
         let place = (command.node.folded(), command.instance);
         let known = self.decisions.get(&place).map(|row| DecisionRow::clone(row));
         let row = match (command.verb, known) {
+            (DecisionVerb::Maintain { check, .. }, _) if !is_maintenance_of(&check, &place) => {
+                Err(Refusal::UnknownCheck(check.id))
+            }
             (DecisionVerb::Maintain { check, forget_after }, _) => {
-                debug_assert_eq!(subject_of(&check.id).as_ref(), Some(&place.1), "the id is that of Consul's check");
                 self.current(&place).map(|row| DecisionRow { maintenance: Some(check.into()), forget_after, ..row })
             }
             (DecisionVerb::Weigh { .. }, _) if place.1.is_none() => Err(Refusal::UnknownInstance(place.1)),
@@ -182,10 +184,7 @@ impl Registry {
             let is_registered = if place.1.is_none() { self.nodes.contains_key(&place.0) } else { shown.is_some() };
             let is_maintained = row.maintenance.as_ref().is_none_or(|check| {
                 let is_shown = self.check(&place.0, check.id.as_str()).is_some_and(|row| is_maintenance(row));
-                is_maintenance(check)
-                    && check.instance == place.1
-                    && check.node.folded() == place.0
-                    && (is_shown || !is_registered)
+                is_maintenance_of(check, place) && (is_shown || !is_registered)
             });
             let is_weighed = match (&row.registered, shown.filter(|_| row.passing.is_some())) {
                 (Some(own), Some(shown)) => {
@@ -249,4 +248,9 @@ fn is_maintenance(check: &Check) -> bool {
         && check.definition.is_none()
         && check.owner == CheckOwner::Agent
         && subject_of(&check.id).as_ref() == Some(&check.instance)
+}
+
+/// Whether a check is the maintenance check of the instance or node at a place.
+fn is_maintenance_of(check: &Check, place: &(NodeName, InstanceId)) -> bool {
+    is_maintenance(check) && check.instance == place.1 && check.node.folded() == place.0
 }
