@@ -2,7 +2,8 @@
 
 use std::io;
 
-use crate::acl::UnwritableTokens;
+use callboard_cluster::acl::UnwritableTokens;
+
 use crate::config::{Address, ConfigError};
 
 /// What was attempted, and what is true afterwards.
@@ -37,7 +38,7 @@ pub enum Error {
     Open(#[from] callboard_consensus::Error),
     /// The certificates of a port cannot be used. Nothing was started.
     #[error("certificates")]
-    Tls(#[from] crate::tls::TlsError),
+    Tls(#[from] callboard_cluster::tls::TlsError),
     /// `tls.internal_rpc.server_name` is not a host name. Nothing was started.
     #[error("tls.internal_rpc.server_name: {0}")]
     ServerName(String),
@@ -46,13 +47,13 @@ pub enum Error {
     Tokens(#[from] UnwritableTokens),
     /// The gossip key is invalid or cannot be stored. Nothing was started.
     #[error("gossip key (encrypt)")]
-    Keyring(#[from] crate::cluster::KeyError),
+    Keyring(#[from] callboard_cluster::KeyError),
     /// No member of `start_join` answers.
     #[error("joining the cluster")]
-    Join(#[source] crate::cluster::JoinError),
+    Join(#[source] callboard_cluster::JoinError),
     /// The list of services from configuration files cannot be read. Nothing was started.
     #[error(transparent)]
-    Definitions(#[from] crate::config_services::DefinitionError),
+    Definitions(#[from] callboard_node::config_services::DefinitionError),
     /// The folder with the services and checks of this agent cannot be used. Nothing was started.
     #[error("reading the local state")]
     LocalState(#[source] io::Error),

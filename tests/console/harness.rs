@@ -89,6 +89,6 @@ fn settings(modules: &Path) -> serde_json::Value {
                 "@preact/signals": module("@preact/signals"),
             },
         },
-        "include": [workspace().join("control/console/**/*.js")],
+        "include": [workspace().join("control/api/console/**/*.js")],
     })
 }

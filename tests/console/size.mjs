@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { readdirSync } from "node:fs";
 import { figure, node } from "./node.mjs";
 
-const files = readdirSync(new URL("../../control/console", import.meta.url), { recursive: true }).filter((name) => /\.(m?js|css|svg|html)$/.test(name));
+const files = readdirSync(new URL("../../control/api/console", import.meta.url), { recursive: true }).filter((name) => /\.(m?js|css|svg|html)$/.test(name));
 let sent = 0;
 for (const name of files) {
   const response = await fetch(`${node}/ui/assets/any/${name}`, { headers: { "Accept-Encoding": "gzip" } });

@@ -1,7 +1,7 @@
 // Calls through sidecars, at every node and on the pages; then the leader dies under a page that comes from a follower.
 
 import assert from "node:assert/strict";
-import { layout } from "../../control/console/pages/topology/layout.js";
+import { layout } from "../../control/api/console/pages/topology/layout.js";
 import { accessible, api, drive, figure, harness, inFleet, until } from "./browser.mjs";
 import { leader, shop } from "./fleet.mjs";
 

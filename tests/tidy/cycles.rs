@@ -7,17 +7,15 @@ use std::fmt::Write;
 use callboard_tests::binaries::workspace;
 
 use crate::imports::{Imports, imports};
-
-/// The root files of the checked packages.
-const PACKAGES: [&str; 5] =
-    ["proto/src/lib.rs", "sdk/src/lib.rs", "sidecar/src/lib.rs", "control/src/lib.rs", "control/consensus/src/lib.rs"];
+use crate::sources::PACKAGES;
 
 #[test]
 fn source_files_have_no_import_cycles() {
     let text = |path: &str| std::fs::read_to_string(workspace().join(path)).ok();
     let mut wrong = String::new();
-    for root in PACKAGES {
-        let cycles = cycles(&imports(root, &text));
+    for package in PACKAGES {
+        let root = format!("{package}/src/lib.rs");
+        let cycles = cycles(&imports(&root, &text));
         if !cycles.is_empty() {
             _ = write!(wrong, "\n{root} has import cycles:\n{}", cycles.concat());
         }

@@ -1,7 +1,6 @@
 //! The allowed dependencies: between packages by `cargo metadata`, and between the folders of a package by the names in
 //! its sources.
 
-use std::collections::BTreeSet;
 use std::process::Command;
 
 use callboard_tests::binaries::workspace;
@@ -9,59 +8,38 @@ use serde_json::Value;
 
 use crate::sources::sources;
 
-/// The packages of the workspace that each package may depend on, except for its own tests.
-const PACKAGES: [(&str, &[&str]); 5] = [
-    ("callboard-proto", &[]),
-    ("callboard", &["callboard-proto"]),
-    ("callboard-sidecar", &["callboard", "callboard-proto"]),
-    ("callboard-consensus", &[]),
-    ("callboard-control", &["callboard", "callboard-proto", "callboard-consensus"]),
+/// The packages of the workspace in layers. A package depends only on those of earlier layers, except for its own tests.
+const LAYERS: [&[&str]; 6] = [
+    &["callboard-proto"],
+    &["callboard", "callboard-consensus", "callboard-registry"],
+    &["callboard-cluster"],
+    &["callboard-node"],
+    &["callboard-api", "callboard-cli", "callboard-xds"],
+    &["callboard-control"],
+];
+
+/// `(package, dependencies that it must not have)`.
+const FORBIDDEN: [(&str, &[&str]); 4] = [
+    ("callboard-proto", &["tokio", "hyper", "hickory-proto", "hickory-resolver"]),
+    ("callboard-registry", &["tokio", "hyper", "fastrand", "uuid"]),
+    ("callboard-api", &["callboard-consensus"]),
+    (
+        "callboard-sidecar",
+        &["callboard-consensus", "callboard-registry", "callboard-cluster", "callboard-node", "callboard-control"],
+    ),
 ];
 
 /// `(folder, allowed paths, words)`: no source file in the folder, except in the allowed paths, contains one of the
 /// words.
-const WORDS: [(&str, &[&str], &[&str]); 13] = [
-    // `proto` is independent of runtime, sockets and clock.
-    (
-        "proto/src/",
-        &[],
-        &["tokio", "hyper", "hickory", "std::net::Tcp", "std::net::Udp", "Instant::now", "SystemTime::now"],
-    ),
-    // Only `control/consensus` uses openraft and its storage.
-    ("", &["control/consensus/", "tests/fuzz/", "tests/tidy/"], &["openraft::", "redb::", "use openraft", "use redb"]),
-    // The registry only uses `proto`.
-    (
-        "control/src/registry/",
-        &[],
-        &[
-            "crate::cluster",
-            "crate::watch",
-            "crate::check",
-            "crate::http",
-            "crate::dns",
-            "crate::config",
-            "crate::server",
-            "crate::cli",
-            "callboard_consensus",
-            "tokio",
-            "hyper",
-            "Instant::now",
-            "SystemTime::now",
-            "fastrand",
-        ],
-    ),
-    // Readers of the registry are independent of the log.
-    ("control/src/http/", &[], &["callboard_consensus", "crate::server", "crate::cli", "crate::dns"]),
-    ("control/src/dns/", &[], &["callboard_consensus", "crate::server", "crate::cli", "crate::http", "crate::console"]),
-    ("control/src/cluster/", &[], &["crate::http", "crate::dns", "crate::server", "crate::cli", "crate::check"]),
-    ("control/src/check/", &[], &["crate::http", "crate::dns", "crate::server", "crate::cli", "callboard_consensus"]),
-    // Remote execution writes through the cluster, and is independent of the interfaces.
-    ("control/src/exec/", &[], &["crate::http", "crate::dns", "crate::server", "crate::cli", "callboard_consensus"]),
+const WORDS: [(&str, &[&str], &[&str]); 5] = [
+    // The protocol rules and the registry use neither sockets nor a clock.
+    ("proto/src/", &[], &["std::net::Tcp", "std::net::Udp", "Instant::now", "SystemTime::now"]),
+    ("control/registry/src/", &[], &["Instant::now", "SystemTime::now"]),
     // Tokens are found by the hash of their secret, which is computed in one place: secrets are never compared as text.
-    ("control/src/", &["control/src/acl/secret.rs", "control/src/registry/tests/"], &["SecretHash("]),
+    ("control/", &["control/cluster/src/acl/secret.rs"], &["SecretHash("]),
     (
-        "control/src/",
-        &["control/src/acl/resolver.rs", "control/src/http/handlers/acl/token.rs", "control/src/registry/"],
+        "control/",
+        &["control/cluster/src/acl/resolver.rs", "control/api/src/handlers/acl/token.rs", "control/registry/"],
         &["acl_token_of("],
     ),
     // Balancing is independent of how snapshots arrive.
@@ -70,30 +48,27 @@ const WORDS: [(&str, &[&str], &[&str]); 13] = [
         &[],
         &["crate::http", "crate::watch", "crate::registration", "tokio", "hyper", "Instant::now"],
     ),
-    ("sdk/src/", &[], &["callboard_control", "callboard_sidecar"]),
-    ("sidecar/src/", &[], &["callboard_control"]),
 ];
 
 #[test]
 fn packages_have_only_allowed_dependencies() {
     let metadata = metadata();
-    let packages = metadata["packages"].as_array().expect("the metadata contains packages");
-    for (name, allowed) in PACKAGES {
-        let package = packages
-            .iter()
-            .find(|package| package["name"] == name)
-            .unwrap_or_else(|| panic!("the workspace has a package {name}"));
-        let known: BTreeSet<&str> = package["dependencies"]
-            .as_array()
-            .expect("a package has dependencies")
-            .iter()
-            .filter(|dependency| dependency["kind"] != "dev")
-            .filter_map(|dependency| dependency["name"].as_str())
-            .filter(|known| known.starts_with("callboard"))
-            .collect();
-        let surplus: Vec<&&str> = known.iter().filter(|known| !allowed.contains(*known)).collect();
-        assert!(surplus.is_empty(), "{name} must not depend on {surplus:?}");
+    let layer = |name: &str| LAYERS.iter().position(|layer| layer.contains(&name));
+    let mut found = Vec::new();
+    for package in metadata["packages"].as_array().expect("the metadata contains packages") {
+        let name = package["name"].as_str().expect("a package has a name");
+        let dependencies = package["dependencies"].as_array().expect("a package has dependencies");
+        let dependencies = dependencies.iter().filter(|dependency| dependency["kind"] != "dev");
+        for used in dependencies.filter_map(|dependency| dependency["name"].as_str()) {
+            let is_upwards = layer(name).zip(layer(used)).is_some_and(|(own, other)| other >= own);
+            let is_forbidden = FORBIDDEN.iter().any(|(package, names)| *package == name && names.contains(&used));
+            let is_raft = ["openraft", "redb"].contains(&used) && name != "callboard-consensus";
+            if is_upwards || is_forbidden || is_raft {
+                found.push(format!("{name} must not depend on {used}"));
+            }
+        }
     }
+    assert!(found.is_empty(), "{found:#?}");
 }
 
 #[test]
@@ -114,48 +89,6 @@ fn sources_use_only_allowed_modules() {
         }
     }
     assert!(found.is_empty(), "{found:#?}");
-}
-
-#[test]
-fn nothing_imports_server_main_or_cli() {
-    let mut found = Vec::new();
-    for (path, text) in sources("rs") {
-        for package in ["control/src/", "sidecar/src/"] {
-            let Some(inside) = path.strip_prefix(package) else { continue };
-            // Only main → cli → server is allowed.
-            if ["main.rs", "lib.rs", "server.rs"].contains(&inside)
-                || inside.starts_with("cli")
-                || inside.starts_with("server/")
-            {
-                continue;
-            }
-            for (number, line) in code_lines(&text) {
-                if ["crate::server", "crate::cli", "crate::main"].iter().any(|word| names(line, word)) {
-                    found.push(format!("{path}:{number}: {}", line.trim()));
-                }
-            }
-        }
-    }
-    assert!(found.is_empty(), "{found:#?}");
-}
-
-#[test]
-fn configuration_stops_at_constructors() {
-    let found: Vec<String> = sources("rs")
-        .into_iter()
-        .filter(|(path, _)| path.starts_with("control/src/"))
-        .filter(|(path, _)| {
-            let inside = &path["control/src/".len()..];
-            // The parts of the server: they bind sockets, open the log file, pass settings on, and reload them.
-            let parts = ["main.rs", "lib.rs", "server.rs", "listen.rs", "log_file.rs", "settings.rs", "reload.rs"];
-            !parts.contains(&inside)
-                && !["config.rs", "error.rs"].contains(&inside)
-                && !["cli", "config/", "server/"].iter().any(|prefix| inside.starts_with(prefix))
-        })
-        .filter(|(_, text)| code_lines(text).any(|(_, line)| names(line, "crate::config")))
-        .map(|(path, _)| path)
-        .collect();
-    assert!(found.is_empty(), "these files must not use the configuration: {found:#?}");
 }
 
 /// Whether a line contains a word, and not only as a part of a longer name.
@@ -181,12 +114,12 @@ fn code_lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
         .filter(|(_, line)| !line.trim_start().starts_with("//"))
 }
 
-/// The metadata of the workspace and its dependencies.
+/// The metadata of the packages of the workspace.
 fn metadata() -> Value {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let output = Command::new(cargo)
         .current_dir(workspace())
-        .args(["metadata", "--format-version", "1", "--all-features"])
+        .args(["metadata", "--format-version", "1", "--no-deps"])
         .output()
         .expect("starting cargo succeeds");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));

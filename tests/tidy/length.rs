@@ -1,27 +1,24 @@
-//! Counts lines of code, so that the growth of a package is seen: `cargo verify tidy` prints them, and the balancer, which
-//! engineers read most, has a limit.
+//! Counts lines of code, so that the growth of a package is seen. A crate of the control node has a limit.
 #![allow(clippy::print_stdout, reason = "the suite prints figures")]
 
-use crate::sources::sources;
+use crate::sources::{PACKAGES, sources};
 
-const FOLDERS: [&str; 6] =
-    ["proto/src/", "sdk/src/", "sdk/src/balance/", "sidecar/src/", "control/src/", "control/consensus/src/"];
-
-/// Beyond that, look for what a policy or the balancer does twice.
-const BALANCE_MAX: usize = 3_200;
+/// A crate that grows beyond this has more than one job.
+const CONTROL_CRATE_MAX: usize = 15_000;
 
 #[test]
-fn the_balancer_stays_short() {
+fn no_crate_of_the_control_node_is_too_long() {
     let files = sources("rs");
-    for folder in FOLDERS {
+    for package in PACKAGES {
+        let directory = format!("{package}/src/");
         let lines: usize = files
             .iter()
-            .filter(|(path, _)| path.starts_with(folder))
+            .filter(|(path, _)| path.starts_with(&directory))
             .map(|(path, text)| lines_of_code(path, text))
             .sum();
-        println!("figure: {folder} has {lines} lines of code");
-        assert!(lines > 0, "{folder} has no sources");
-        assert!(folder != "sdk/src/balance/" || lines <= BALANCE_MAX, "{folder}: {lines} lines, at most {BALANCE_MAX}");
+        println!("figure: {package} has {lines} lines of code");
+        assert!(lines > 0, "{package} has no sources");
+        assert!(!package.starts_with("control") || lines <= CONTROL_CRATE_MAX, "{package} has {lines} lines");
     }
 }
 

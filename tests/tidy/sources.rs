@@ -5,6 +5,21 @@ use std::process::Command;
 
 use callboard_tests::binaries::workspace;
 
+/// The directories of the packages that make up the product.
+pub(crate) const PACKAGES: [&str; 11] = [
+    "proto",
+    "sdk",
+    "sidecar",
+    "control",
+    "control/api",
+    "control/cli",
+    "control/cluster",
+    "control/consensus",
+    "control/node",
+    "control/registry",
+    "control/xds",
+];
+
 /// Longer files have more than one purpose.
 const LINES_MAX: usize = 600;
 

@@ -35,6 +35,8 @@ mod codec;
 mod data_dir;
 mod error;
 pub mod folder;
+#[cfg(feature = "testing")]
+pub mod fuzz;
 mod inline;
 mod log;
 pub mod machine;

@@ -6,6 +6,10 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
+use callboard_cli::print_note;
+use callboard_node::log_stream::LogStream;
+use callboard_node::text::mask::mask;
+use callboard_node::text::printable;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
@@ -13,17 +17,12 @@ use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{EnvFilter, Layer as _};
 
-use super::output::print_note;
 use crate::config::{AgentFlags, Config};
 use crate::error::Error;
-use crate::listen::Listeners;
-use crate::log_file::Writer;
-use crate::log_stream::LogStream;
-use crate::mask::mask;
-use crate::printable;
-use crate::reload::Reloader;
-use crate::server::{LogLevel, Process, Server, reachable};
-use crate::service_manager;
+use crate::server::listen::Listeners;
+use crate::server::log_file::Writer;
+use crate::server::reload::Reloader;
+use crate::server::{LogLevel, Process, Server, reachable, service_manager};
 
 #[allow(clippy::print_stdout, reason = "what a command answers goes to standard output")]
 fn print_line(text: &str) {
@@ -31,7 +30,7 @@ fn print_line(text: &str) {
 }
 
 #[allow(clippy::print_stderr, reason = "why a command failed goes to standard error")]
-pub(crate) fn print_error(error: &dyn std::error::Error) {
+pub(super) fn print_error(error: &dyn std::error::Error) {
     let shown = |error: &dyn std::error::Error| printable::lines(&mask(&error.to_string())).into_owned();
     eprintln!("error: {}", shown(error));
     let mut source = error.source();

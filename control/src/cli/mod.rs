@@ -1,65 +1,9 @@
-//! The command line. One file or folder per subcommand; `command` lists them all and chooses one.
+//! The command line of the binary: the client commands of `callboard-cli`, and the two that read the configuration.
 
-mod absent;
-mod acl;
 mod agent;
-mod catalog;
-mod certificate;
-mod check_output;
-mod client;
-mod cluster;
 mod command;
-mod completion;
-mod config_entry;
-mod confirm;
-mod connect;
-mod connect_ca;
-mod data_dir;
-mod debug;
-mod doctor;
-mod envoy;
-mod error;
-mod event;
-mod exec;
-mod flags;
-mod go_flags;
-mod grpc;
-mod grpc_address;
-mod help;
-mod info;
-mod init;
-mod input;
-mod intention;
-mod inventory;
-mod keygen;
-mod keyring;
-mod kv;
-mod lock;
-mod login;
-mod maint;
-mod members;
-mod migrate;
-mod monitor;
-mod operator;
-mod output;
-mod problem;
-mod progress;
 #[cfg(test)]
 mod reference_tests;
-mod resolve;
-mod rtt;
-mod services;
-mod session;
-mod sight;
-mod snapshot;
-mod status;
-mod success_rate;
-mod terminal;
-mod tls;
-mod top;
 mod validate;
-mod version;
-mod watch;
-mod yaml;
 
 pub use command::run;

@@ -3,10 +3,10 @@
 use std::ffi::OsString;
 use std::path::Path;
 
+use callboard_cli::rewrite_go_flags;
 use clap::{Arg, Command};
 
 use super::command::definition;
-use super::go_flags::rewrite;
 use crate::generated_page::{check_page, table_cell};
 
 /// All commands with their whole names, groups before their commands.
@@ -28,7 +28,7 @@ fn mistake(root: &mut Command, line: &str) -> Option<String> {
     // A remark can follow after three spaces.
     let Some(words) = shlex::split(call.split("   ").next()?) else { return Some(format!("{line}: open quote")) };
     let words = words.into_iter().take_while(|word| !word.starts_with(['|', '>', '<', '&'])).map(OsString::from);
-    let arguments = [vec!["callboard".into()], rewrite(root, words.collect())].concat();
+    let arguments = [vec!["callboard".into()], rewrite_go_flags(root, words.collect())].concat();
     let error = root.try_get_matches_from_mut(arguments).err().filter(clap::Error::use_stderr)?;
     Some(format!("{line}: {error}"))
 }
@@ -98,7 +98,9 @@ fn the_reference_is_up_to_date() {
     let mut page = "# Commands\n\nEvery command of `callboard`, made from the same definition as `callboard COMMAND -help` and the \
         manual pages.\n[Command line](command-line.md) has the flags for the connection to the agent, the formats and the exit codes.\n"
         .to_owned();
-    for (name, command) in all(&built(), "").iter().skip(1) {
+    let mut commands = all(&built(), "");
+    commands.sort_by_key(|(name, _)| name.split(' ').nth(1).map(str::to_owned));
+    for (name, command) in commands.iter().skip(1) {
         let level = if name.trim().contains(' ') { "###" } else { "##" };
         let about = command.get_long_about().or(command.get_about()).unwrap();
         page += &format!("\n{level}{name}\n\n{about}\n");

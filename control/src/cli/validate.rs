@@ -2,10 +2,10 @@
 
 use std::path::PathBuf;
 
+use callboard_cli::print_line;
+use callboard_cli::{CommandResult, Failure, Kind};
 use clap::Args;
 
-use super::error::{CommandResult, Failure, Kind};
-use super::output::print_line;
 use crate::config::Config;
 
 /// Check configuration files

@@ -1,11 +1,11 @@
 //! Settings of access control.
 
+use callboard_cluster::acl::{AgentTokens, Secret, TokenUse};
 use callboard_proto::acl::Fallback;
 
 use super::error::{ConfigError, invalid};
 use super::parse::fallback;
 use super::sections::AclKeys;
-use crate::acl::{AgentTokens, Secret, TokenUse};
 
 /// Access control.
 #[derive(Debug, Clone, Default, PartialEq)]

@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use callboard_cluster::acl::Secret;
 use callboard_proto::duration::GoDuration;
+use callboard_registry::AutopilotSettings;
 
 use super::error::{ConfigError, invalid};
 use super::file::FileConfig;
 use super::parse::positive;
 use super::sections::AutopilotKeys;
-use crate::acl::Secret;
-use crate::registry::AutopilotSettings;
 
 /// The default pause between two attempts to join.
 const RETRY_INTERVAL: Duration = Duration::from_secs(30);

@@ -1,12 +1,12 @@
 //! Settings of the service mesh.
 
+use callboard_node::connect::TRUST_DOMAIN;
 use callboard_proto::acl::Fallback;
 use serde_json::{Map, Value};
 
 use super::error::{ConfigError, invalid};
 use super::file::FileConfig;
 use super::parse::fallback;
-use crate::connect::TRUST_DOMAIN;
 
 /// The service mesh.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -61,7 +61,7 @@ impl ConnectSettings {
     /// What keeps the certificate authority from working. It reads its settings when the first certificate is requested,
     /// which is too late for an operator. The node starts nevertheless: earlier releases did.
     pub(super) fn warning(&self) -> Option<String> {
-        let reason = crate::connect::check(&self.ca_config.0).err().filter(|_| self.enabled)?;
+        let reason = callboard_node::connect::check(&self.ca_config.0).err().filter(|_| self.enabled)?;
         Some(format!("connect.ca_config: {reason}; until this is corrected, no certificates are issued"))
     }
 }

@@ -3,6 +3,8 @@
 //! They follow the rules of the HTTP API and are validated when the file is read, so that an error names the file.
 //! `config_services` registers them.
 
+use callboard_node::config_services::Definition;
+use callboard_node::config_services::one_list_of_checks;
 use callboard_proto::api::agent::ServiceRequest;
 use callboard_proto::api::check::{CheckRequest, NewCheck};
 use callboard_proto::api::decode::{Unknown, from_value};
@@ -10,8 +12,6 @@ use callboard_proto::api::sidecar::Sidecar;
 use callboard_proto::text::Text;
 use callboard_proto::{InstanceId, NodeName};
 use serde_json::Value;
-
-use crate::config_services::Definition;
 
 /// The most services and checks in configuration files, counted together.
 const DEFINITIONS_MAX: usize = 10_000;
@@ -127,18 +127,4 @@ fn remove(tree: &mut Value, key: &str) -> Vec<Value> {
         Some(item) => vec![item],
         None => Vec::new(),
     }
-}
-
-/// HCL writes several checks as several blocks named `check`; they become one list.
-pub(crate) fn one_list_of_checks(mut service: Value) -> Value {
-    if let Some(map) = service.as_object_mut()
-        && let Some(Value::Array(_)) = map.get("check")
-        && let Some(Value::Array(mut blocks)) = map.remove("check")
-    {
-        if let Some(Value::Array(more)) = map.remove("checks") {
-            blocks.extend(more);
-        }
-        map.insert("checks".to_owned(), Value::Array(blocks));
-    }
-    service
 }

@@ -41,7 +41,6 @@ pub use acl::AclConfig;
 pub use cluster::ClusterSettings;
 pub use connect::{CaConfig, ConnectSettings};
 pub use definitions::Definitions;
-pub(crate) use definitions::one_list_of_checks;
 pub use dns::{DnsConfig, SoaConfig};
 pub use error::{ConfigError, Origin};
 pub use flags::AgentFlags;

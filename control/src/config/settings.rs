@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use callboard_node::watch_handler::WatchDefinition;
 use callboard_proto::NodeName;
 use callboard_proto::config_entry::ConfigEntry;
 
@@ -16,7 +17,6 @@ use super::log::LogSettings;
 use super::net::NetSettings;
 use super::telemetry::TelemetrySettings;
 use super::tls::TlsSettings;
-use crate::watch_handler::WatchDefinition;
 
 /// The validated settings of a control node.
 #[derive(Debug, Clone, PartialEq)]

@@ -5,6 +5,7 @@
 
 use std::path::{Path, PathBuf};
 
+use callboard_node::text::encoding::decode;
 use callboard_proto::{hcl, json};
 use serde_json::Value;
 
@@ -14,7 +15,6 @@ use super::file::FileConfig;
 use super::merge::merge;
 use super::old_keys;
 use super::schema::{self, Unneeded};
-use crate::text_encoding::decode;
 
 /// The largest configuration file, in bytes.
 const FILE_MAX: u64 = 16 * 1024 * 1024;

@@ -1,5 +1,6 @@
 //! Settings by example: each case is a line of configuration and its result or error.
 
+use callboard_cluster::acl::{Secret, TokenUse};
 use callboard_proto::acl::Fallback;
 use serde_json::{Value, json};
 
@@ -10,7 +11,6 @@ use super::host::Host;
 use super::schema::{Shape, Shaped as _};
 use super::sources::{Format, Sources};
 use super::{schema, *};
-use crate::acl::{Secret, TokenUse};
 
 fn host() -> Host {
     Host {

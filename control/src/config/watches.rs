@@ -5,6 +5,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use callboard_cluster::acl::Secret;
+use callboard_node::watch_handler::{Handler, Query, Type, WatchDefinition};
 use callboard_proto::definition::{HttpProbe, Tls};
 use callboard_proto::duration::GoDuration;
 use clap::ValueEnum as _;
@@ -12,8 +14,6 @@ use http::{HeaderName, HeaderValue, Method, Uri};
 use serde_json::Value;
 
 use super::schema::{self, Unneeded, keys};
-use crate::acl::Secret;
-use crate::watch_handler::{Handler, Query, Type, WatchDefinition};
 
 /// The default time limit of an HTTP handler.
 const TIMEOUT: Duration = Duration::from_secs(10);

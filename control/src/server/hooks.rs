@@ -5,22 +5,22 @@
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
+use callboard_api::HttpLimits;
+use callboard_cluster::Cluster;
+use callboard_cluster::acl::{self, Acl};
+use callboard_cluster::identity::{Identity, node_row, with_meta};
+use callboard_cluster::tls::{self, Tls};
+use callboard_node::config_services::ConfigServices;
+use callboard_registry::{Command, NodeUpdate, Registration};
 
 use super::process::LogLevel;
-use crate::acl::{self, Acl};
-use crate::cluster::Cluster;
 use crate::config::Config;
-use crate::config_services::ConfigServices;
-use crate::http::HttpLimits;
-use crate::identity::{Identity, node_row, with_meta};
-use crate::registry::{Command, NodeUpdate, Registration};
-use crate::reload::Reloader;
-use crate::settings;
-use crate::tls::{self, Tls};
-use crate::watch_handler::Watches;
+use crate::server::reload::Reloader;
+use crate::server::settings;
+use crate::server::watches::Watches;
 
 /// The services and checks of the configuration files, as rows of this node.
-pub(super) fn definition_rows(config: &Config) -> Result<Vec<crate::config_services::Definition>, String> {
+pub(super) fn definition_rows(config: &Config) -> Result<Vec<callboard_node::config_services::Definition>, String> {
     config.definitions.rows(&config.node_name)
 }
 

@@ -2,15 +2,21 @@
 //!
 //! The only module that sees the settings: `options` derives the options of each part from them, `hooks` applies
 //! changed settings to the running node, `self_registration` keeps the node's own catalog entries, `open_access` warns of
-//! what the settings leave open.
+//! what the settings leave open. `listen` binds the sockets, and `watches` runs the watches of the configuration.
 
 mod hooks;
+pub mod listen;
+pub(crate) mod log_file;
 mod open_access;
 mod options;
 mod port_report;
 mod process;
+pub mod reload;
 mod self_registration;
+pub(crate) mod service_manager;
+mod settings;
 mod start;
+mod watches;
 
 pub use process::{LogLevel, Process};
 pub use start::{Server, reachable};

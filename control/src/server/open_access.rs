@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
+use callboard_cluster::Cluster;
+use callboard_cluster::acl::Acl;
 use callboard_proto::acl::rows::ANONYMOUS;
 use callboard_proto::acl::{Fallback, Level, Resource};
+use callboard_registry::{AclTopic, Topic};
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
-use crate::acl::Acl;
-use crate::cluster::Cluster;
 use crate::config::{Address, Config};
-use crate::registry::{AclTopic, Topic};
 
 /// What the settings leave open, and the setting that closes it.
 fn open_access(config: &Config) -> Vec<(&'static str, &'static str)> {

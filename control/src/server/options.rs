@@ -4,6 +4,14 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
+use callboard_cluster::acl::AclSettings;
+use callboard_cluster::identity::{Identity, node_row, with_meta};
+use callboard_cluster::tls::{Purpose, Tls, TlsError, TlsSettings, TlsVersion};
+use callboard_cluster::{
+    BootstrapMode, Cluster, ClusterOptions, GossipOptions, GossipSockets, Keyring, KeyringOptions, Network, RpcTls,
+};
+use callboard_node::connect::AuthorityOptions;
+use callboard_node::dns::{DnsOptions, RecursorStrategy};
 use callboard_proto::acl::Fallback;
 use callboard_proto::config_entry::Action;
 use callboard_proto::dns::Zone;
@@ -11,17 +19,9 @@ use callboard_proto::duration::GoDuration;
 use callboard_proto::text::Text;
 use tokio::net::{TcpListener, UdpSocket};
 
-use crate::acl::AclSettings;
-use crate::cluster::{
-    BootstrapMode, Cluster, ClusterOptions, GossipOptions, GossipSockets, Keyring, KeyringOptions, Network, RpcTls,
-};
 use crate::config::{Config, TlsInterface};
-use crate::connect::AuthorityOptions;
-use crate::dns::{DnsOptions, RecursorStrategy};
 use crate::error::Error;
-use crate::identity::{Identity, node_row, with_meta};
-use crate::settings;
-use crate::tls::{Purpose, Tls, TlsError, TlsSettings, TlsVersion};
+use crate::server::settings;
 
 pub(super) fn identity(
     config: &Config,

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use callboard_node::log_stream::LogStream;
+
 use crate::config::AgentFlags;
-use crate::log_stream::LogStream;
 
 /// The parts of the process that the server uses.
 pub struct Process {

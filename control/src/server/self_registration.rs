@@ -6,15 +6,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use callboard_cluster::Cluster;
+use callboard_cluster::acl::{self, Acl};
+use callboard_cluster::identity::Identity;
 use callboard_proto::Index;
 use callboard_proto::config_entry::ConfigEntry;
+use callboard_registry::{Command, NodeUpdate, Registration, Topic};
 use tokio_util::sync::CancellationToken;
 use tracing::error;
-
-use crate::acl::{self, Acl};
-use crate::cluster::Cluster;
-use crate::identity::Identity;
-use crate::registry::{Command, NodeUpdate, Registration, Topic};
 
 /// How often the node's own entries are checked without any change.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(60);

@@ -7,8 +7,27 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use callboard_api::{Api, HttpListener, Parts, routes, serve};
+use callboard_cluster::acl::Acl;
+use callboard_cluster::tls::{Purpose, Tls};
+use callboard_cluster::{
+    AccessControl, Cluster, HeartbeatOutcome, LeaderMemory, PresenceId, RpcTls, acl, expire_decisions, private_files,
+    retry_join, tls,
+};
 use callboard_consensus::Role;
+use callboard_node::change_log::ChangeLog;
+use callboard_node::check::{CheckSettings, Checks, watch};
+use callboard_node::config_services::{ConfigServices, lacks_local_state};
+use callboard_node::connect::Authority;
+use callboard_node::event::Events;
+use callboard_node::exec::Exec;
+use callboard_node::local_state::{self, Folder, LocalState};
+use callboard_node::session::{SessionSettings, Sessions};
+use callboard_node::telemetry::Telemetry;
+use callboard_node::{change_log, connect, dns, event, exec, session, telemetry};
 use callboard_proto::{CheckId, NodeName};
+use callboard_registry::Topic;
+use callboard_xds::{GrpcListener, Xds};
 use tokio::time::error::Elapsed;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -23,30 +42,12 @@ use super::options::{self, acl_settings, authority_options, cluster_options, dns
 use super::port_report;
 use super::process::Process;
 use super::self_registration::keep_registered;
-use crate::acl::Acl;
-use crate::change_log::ChangeLog;
-use crate::check::{CheckSettings, Checks, watch};
-use crate::cluster::{
-    AccessControl, Cluster, HeartbeatOutcome, LeaderMemory, PresenceId, RpcTls, expire_decisions, retry_join,
-};
 use crate::config::{ClusterSettings, Config};
-use crate::config_services::{ConfigServices, lacks_local_state};
-use crate::connect::Authority;
 use crate::error::Error;
-use crate::event::Events;
-use crate::exec::Exec;
-use crate::http::{Api, HttpListener, Parts, routes, serve};
-use crate::listen::Listeners;
-use crate::local_state::{self, Folder, LocalState};
-use crate::private_files;
-use crate::registry::Topic;
-use crate::reload::Reloader;
-use crate::session::{SessionSettings, Sessions};
-use crate::telemetry::Telemetry;
-use crate::tls::{Purpose, Tls};
-use crate::watch_handler::Watches;
-use crate::xds::{GrpcListener, Xds};
-use crate::{acl, change_log, connect, dns, event, exec, service_manager, session, settings, telemetry, tls, xds};
+use crate::server::listen::Listeners;
+use crate::server::reload::Reloader;
+use crate::server::watches::Watches;
+use crate::server::{service_manager, settings};
 
 /// A running control node.
 pub struct Server {
@@ -209,7 +210,7 @@ impl Server {
         }
         let (cluster_of, acl_of, of) = (cluster.clone(), acl.clone(), identity.clone());
         let xds = Xds::new(cluster_of, acl_of, authority.clone(), of, telemetry.clone(), stop.clone());
-        cluster.set_stream_handler(xds::answer_agents(xds.clone()));
+        cluster.set_stream_handler(callboard_xds::answer_agents(xds.clone()));
         if !config.cluster.retry_join.is_empty() {
             tasks.spawn(join_or_stop(cluster.clone(), config.cluster.clone(), stop.clone()));
         }
@@ -258,7 +259,7 @@ impl Server {
             grpc_listeners
                 .extend(listeners.grpc_tls.into_iter().map(|listener| GrpcListener::Tls(listener, tls.clone())));
         }
-        tasks.spawn(xds::serve(xds, grpc_listeners, stop.clone()));
+        tasks.spawn(callboard_xds::serve(xds, grpc_listeners, stop.clone()));
         let mut http_listeners = listeners.http;
         if let Some(tls) = tls {
             http_listeners.extend(listeners.https.into_iter().map(|listener| HttpListener::Tls(listener, tls.clone())));

@@ -21,12 +21,12 @@ use tokio::sync::{Semaphore, watch};
 use super::events::Events;
 use super::response::{Body, json, text};
 use super::state;
-use crate::directory::Directory;
 use crate::forward::request_body::RequestBody;
-use crate::metrics;
-use crate::registration::RegistrationState;
-use crate::socket::Listener;
-use crate::worker::{ShutdownPhase, Worker};
+use crate::ports::socket::Listener;
+use crate::server::registration::RegistrationState;
+use crate::telemetry::metrics;
+use crate::upstreams::directory::Directory;
+use crate::workers::worker::{ShutdownPhase, Worker};
 
 /// Connections served at once; further ones wait.
 const CONNECTIONS_MAX: usize = 64;

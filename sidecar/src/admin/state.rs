@@ -6,8 +6,8 @@ use callboard::mesh::Certificate;
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::metrics::InstanceView;
-use crate::upstream::Upstream;
+use crate::telemetry::metrics::InstanceView;
+use crate::upstreams::upstream::Upstream;
 
 /// One upstream.
 #[derive(Serialize)]

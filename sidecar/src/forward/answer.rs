@@ -12,7 +12,7 @@ use http::{HeaderMap, HeaderValue, Response};
 
 use super::failure::Failure;
 use super::response_body::ResponseBody;
-use crate::report::{ERROR_HEADER, GRPC_MESSAGE, GRPC_STATUS};
+use crate::telemetry::report::{ERROR_HEADER, GRPC_MESSAGE, GRPC_STATUS};
 
 /// How a client reads a failure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -2,7 +2,7 @@
 
 use http::StatusCode;
 
-use crate::record::CallOutcome;
+use crate::telemetry::record::CallOutcome;
 
 /// The kinds of failure, in the order of their counters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

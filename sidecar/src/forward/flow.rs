@@ -15,8 +15,8 @@ use callboard::balance::PickGuard;
 use callboard::endpoint::Outcome;
 
 use super::failure::Failure;
-use crate::connection::{ConnectionState, ShutdownSignal};
-use crate::metrics::Counters;
+use crate::clients::connection::{ConnectionState, ShutdownSignal};
+use crate::telemetry::metrics::Counters;
 
 /// A connection that lasts this long is a success of its instance, even if it stays open for days.
 pub(super) const ESTABLISHED_AFTER: Duration = Duration::from_millis(500);

@@ -25,11 +25,11 @@ use super::request_body::RequestBody;
 use super::response_body::ResponseBody;
 use super::trace::{PARENT, Parent};
 use super::{headers, target, tunnel};
-use crate::connection::ConnectionKind;
-use crate::record::CallOutcome;
-use crate::report::Report;
-use crate::upstream::{UpstreamBody, WorkerUpstream};
-use crate::worker::Client;
+use crate::clients::connection::ConnectionKind;
+use crate::telemetry::record::CallOutcome;
+use crate::telemetry::report::Report;
+use crate::upstreams::upstream::{UpstreamBody, WorkerUpstream};
+use crate::workers::worker::Client;
 
 /// What is needed of a request to return its answer.
 struct Exchange<'a> {

@@ -18,7 +18,7 @@ use hyper::body::Incoming;
 use tokio::runtime::Handle;
 
 use super::expectation::Expectation;
-use crate::connection::{ConnectionState, RequestGuard};
+use crate::clients::connection::{ConnectionState, RequestGuard};
 
 /// The cause of a failed body.
 pub(crate) type BodyError = Box<dyn std::error::Error + Send + Sync>;

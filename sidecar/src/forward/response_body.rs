@@ -13,10 +13,10 @@ use super::expectation::Asked;
 use super::failure::Failure;
 use super::pause::Pause;
 use super::request_body::BodyError;
-use crate::connection::RequestGuard;
-use crate::record::CallOutcome;
-use crate::report::Report;
-use crate::upstream::UpstreamBody;
+use crate::clients::connection::RequestGuard;
+use crate::telemetry::record::CallOutcome;
+use crate::telemetry::report::Report;
+use crate::upstreams::upstream::UpstreamBody;
 
 /// A response body.
 pub(crate) struct ResponseBody(Box<Parts>);

@@ -17,12 +17,12 @@ use tokio::net::{TcpStream, UnixStream};
 use super::failure::Failure;
 use super::flow::{ESTABLISHED_AFTER, Flow, Side};
 use super::tunnel;
-use crate::access_log::AccessLog;
-use crate::connection::ConnectionState;
-use crate::proxy_protocol::{self, Ends};
-use crate::record::{CallOutcome, Ending, Record, Subject};
-use crate::socket::Socket;
-use crate::upstream::WorkerUpstream;
+use crate::clients::connection::ConnectionState;
+use crate::clients::proxy_protocol::{self, Ends};
+use crate::ports::socket::Socket;
+use crate::telemetry::access_log::AccessLog;
+use crate::telemetry::record::{CallOutcome, Ending, Record, Subject};
+use crate::upstreams::upstream::WorkerUpstream;
 
 /// The maximum number of endpoints tried for one connection.
 const ATTEMPTS_MAX: usize = 3;

@@ -14,8 +14,8 @@ use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
 
 use super::flow::{Flow, Side};
-use crate::client_io::{ClientIo, ClientStream};
-use crate::socket::Socket;
+use crate::clients::client_io::{ClientIo, ClientStream};
+use crate::ports::socket::Socket;
 
 /// The size of a thread's buffer: large enough that the kernel limits bulk transfers.
 const BUFFER: usize = 64 * 1024;

@@ -3,13 +3,6 @@
 //! Random bytes fail at the first checksum, so the first byte selects what the others are: a whole archive, its files
 //! with correct checksums, or changes to the files of a valid archive.
 #![no_main]
-// The target includes modules of the control node and uses a part of each.
-#![allow(dead_code, unused_imports, unreachable_pub)]
-
-#[path = "../../../control/src/registry/mod.rs"]
-mod registry;
-#[path = "../../../control/src/snapshot.rs"]
-mod snapshot;
 
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
@@ -23,9 +16,9 @@ use flate2::write::GzEncoder;
 use libfuzzer_sys::fuzz_target;
 use ring::digest::{SHA256, digest};
 
-use registry::{
-    AutopilotCommand, AutopilotSettings, Command, KvCondition, NodeUpdate, NodeCoordinate, QueryBody, QueryCommand,
-    Registration, Registry, ChangedTopics,
+use callboard_registry::{
+    AutopilotCommand, AutopilotSettings, ChangedTopics, Command, KvCondition, NodeCoordinate, NodeUpdate, QueryBody,
+    QueryCommand, Registration, Registry, snapshot,
 };
 
 static VALID: LazyLock<Vec<u8>> = LazyLock::new(|| {

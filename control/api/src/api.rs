@@ -1,0 +1,167 @@
+//! The shared state of the HTTP API: the parts of the node that handlers read and write through.
+//!
+//! `server` assembles [`Parts`]; every connection holds the [`Api`] made of them.
+
+use std::pin::Pin;
+use std::sync::{Arc, Weak};
+
+use arc_swap::ArcSwap;
+use callboard_cluster::Cluster;
+use callboard_cluster::acl::{Access, Acl, Secret, UnknownToken};
+use callboard_cluster::identity::Identity;
+use callboard_node::change_log::ChangeLog;
+use callboard_node::check::Checks;
+use callboard_node::connect::Authority;
+use callboard_node::event::Events;
+use callboard_node::local_state::LocalState;
+use callboard_node::log_stream::LogStream;
+use callboard_node::session::Sessions;
+use callboard_node::telemetry::Telemetry;
+use callboard_node::traffic::TrafficTable;
+use callboard_proto::text::Text;
+use callboard_registry::Registry;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+use crate::change_stream::ChangeFeeds;
+use crate::gzip::GzipCache;
+use crate::kept_reads::KeptReads;
+use crate::last_answers::LastAnswers;
+use crate::limits::HttpLimits;
+use crate::reply::Failure;
+use crate::response_cache::ResponseCache;
+use crate::turns::Turns;
+
+/// Reloads the configuration; returns why it was rejected.
+pub type Reload = Arc<dyn Fn() -> Pin<Box<dyn Future<Output = Result<(), String>> + Send>> + Send + Sync>;
+
+/// The parts of the node that the HTTP API uses.
+pub struct Parts {
+    /// The registry.
+    pub cluster: Cluster,
+    /// What is registered with this agent.
+    pub local: LocalState,
+    /// The checks that this node runs.
+    pub checks: Checks,
+    /// The sessions.
+    pub sessions: Sessions,
+    /// The certificate authority of the mesh.
+    pub authority: Authority,
+    /// The user events of this node.
+    pub events: Events,
+    /// What changed lately.
+    pub changes: ChangeLog,
+    /// Access control.
+    pub acl: Arc<Acl>,
+    /// The names and addresses of this node.
+    pub identity: Arc<Identity>,
+    /// The metrics of this node.
+    pub telemetry: Arc<Telemetry>,
+    /// The first and the last port for sidecar proxies that are registered together with a service.
+    pub sidecar_ports: (u16, u16),
+    /// Limits and headers, which a reload can change.
+    pub limits: Arc<ArcSwap<HttpLimits>>,
+    /// The log.
+    pub monitor: LogStream,
+    /// Reloads the configuration.
+    pub reload: Reload,
+    /// Ends waits and streaming responses when the node stops.
+    pub stop: CancellationToken,
+    /// Cancelled to make the node leave the cluster and stop.
+    pub leave: CancellationToken,
+}
+
+/// The shared state of all connections.
+pub struct Api {
+    /// This value, for responses that outlive their request.
+    me: Weak<Api>,
+    pub(crate) cluster: Cluster,
+    pub(crate) local: LocalState,
+    pub(crate) checks: Checks,
+    pub(crate) sessions: Sessions,
+    pub(crate) authority: Authority,
+    pub(crate) events: Events,
+    pub(crate) changes: ChangeLog,
+    pub(crate) acl: Arc<Acl>,
+    pub(crate) identity: Arc<Identity>,
+    pub(crate) telemetry: Arc<Telemetry>,
+    pub(crate) sidecar_ports: (u16, u16),
+    /// Held while a port is chosen from them.
+    pub(crate) sidecar_turn: tokio::sync::Mutex<()>,
+    pub(crate) limits: Arc<ArcSwap<HttpLimits>>,
+    pub(crate) monitor: LogStream,
+    pub(crate) reload: Reload,
+    pub(crate) stop: CancellationToken,
+    pub(crate) answers: ResponseCache,
+    pub(crate) kept_reads: KeptReads,
+    pub(crate) turns: Turns,
+    pub(crate) last_answers: LastAnswers,
+    pub(crate) feeds: ChangeFeeds,
+    pub(crate) traffic: parking_lot::Mutex<TrafficTable>,
+    pub(crate) zipped: GzipCache,
+    pub(crate) leave: CancellationToken,
+}
+
+impl Api {
+    /// Creates the API of a node.
+    #[must_use]
+    pub fn new(parts: Parts) -> Arc<Api> {
+        let Parts { cluster, local, checks, sessions, authority, events, acl, identity, telemetry, .. } = parts;
+        let Parts { changes, sidecar_ports, limits, monitor, reload, stop, leave, .. } = parts;
+        Arc::new_cyclic(|me| Api {
+            me: me.clone(),
+            cluster,
+            local,
+            checks,
+            sessions,
+            authority,
+            events,
+            changes,
+            acl,
+            identity,
+            telemetry,
+            sidecar_ports,
+            sidecar_turn: tokio::sync::Mutex::default(),
+            limits,
+            monitor,
+            reload,
+            stop,
+            answers: ResponseCache::default(),
+            kept_reads: KeptReads::default(),
+            turns: Turns::default(),
+            last_answers: LastAnswers::default(),
+            feeds: ChangeFeeds::default(),
+            traffic: parking_lot::Mutex::default(),
+            zipped: GzipCache::default(),
+            leave,
+        })
+    }
+
+    /// Waits for a change; false when the wait is over: `deadline` has passed, or the node stops.
+    pub(crate) async fn wait(&self, deadline: Instant, change: impl Future) -> bool {
+        tokio::select! {
+            changed = tokio::time::timeout_at(deadline, change) => changed.is_ok(),
+            () = self.stop.cancelled() => false,
+        }
+    }
+
+    /// This value, for a response that outlives its request.
+    pub(crate) fn shared(&self) -> Result<Arc<Api>, Failure> {
+        self.me.upgrade().ok_or(Failure::Cluster(callboard_cluster::Error::Stopping))
+    }
+
+    /// The permissions of a caller in a state of the registry.
+    pub(crate) fn access(&self, registry: &Registry, token: Option<&Secret>) -> Result<Access, UnknownToken> {
+        if !self.acl.is_enabled() {
+            return Ok(Access::unrestricted());
+        }
+        let begun = std::time::Instant::now();
+        let access = self.acl.access(registry, token);
+        self.telemetry.record_token_resolution(begun);
+        access
+    }
+
+    pub(crate) fn datacenter(&self) -> &Text {
+        &self.identity.datacenter
+    }
+}

@@ -1,0 +1,198 @@
+//! Change streams: a read with `Accept: application/x-ndjson` does not end. Its first line is the whole answer, and each
+//! later one is what changed.
+//!
+//! All streams with the same question and the same permissions share one [`Feed`], which finds each change once and encodes
+//! it once. A stream only remembers which of the feed's lines it has sent. `control/docs/streams.md` has the format.
+
+mod feed;
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use callboard_proto::api::query::{Consistency, ReadOptions};
+use http::HeaderValue;
+use http::header::CONTENT_TYPE;
+use tokio::time::{Instant, Sleep};
+use tokio_util::sync::WaitForCancellationFutureOwned;
+
+pub(crate) use self::feed::ChangeFeeds;
+use self::feed::{Feed, Position};
+use crate::api::Api;
+use crate::question::StreamedQuery;
+use crate::read_headers::stamp;
+use crate::reply::{Failure, Response};
+use crate::request::Call;
+use crate::response_body::{LineStream, ResponseBody};
+use callboard_cluster::acl::Secret;
+use callboard_cluster::watch::Subscription;
+use callboard_node::telemetry::GaugeGuard;
+use callboard_registry::Topic;
+
+/// The media type of a change stream.
+pub(crate) const MEDIA_TYPE: &str = "application/x-ndjson";
+/// The longest time without a line.
+pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(10);
+/// The least time between two lines of one stream, so that a fast series of changes arrives as one.
+const GATHER: Duration = Duration::from_millis(10);
+/// A stream ends after this time and up to half as much again, so that servers that joined later get their share.
+pub(crate) const LIFE: Duration = Duration::from_secs(2 * 60 * 60);
+
+/// Whether an `Accept` header asks for a change stream.
+pub(crate) fn is_accepted(header: &HeaderValue) -> bool {
+    let mut kinds = header.to_str().unwrap_or_default().split(',').filter_map(|kind| kind.split(';').next());
+    kinds.any(|kind| kind.trim().eq_ignore_ascii_case(MEDIA_TYPE))
+}
+
+/// Starts a stream. The route, its argument and the parameters name the question.
+pub(crate) async fn open(call: &Call<'_>, options: &ReadOptions, question: StreamedQuery) -> Result<Response, Failure> {
+    let api = call.api.shared()?;
+    let mut topics = question.topics();
+    if api.acl.is_enabled() {
+        topics.extend(Topic::PERMISSIONS);
+    }
+    let subscription = api.cluster.hub().subscribe(&topics);
+    let view = api.cluster.query_within(options.consistency, options.max_stale).await?;
+    question.permit(&call.access_in(&view.registry)?)?;
+    let now = Instant::now();
+    let mut response = Response::new(ResponseBody::default());
+    stamp(&mut response, question.index(&view.registry), &view, options);
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(MEDIA_TYPE));
+    // Boxed, because it moves with every line.
+    let lines = Box::new(Lines {
+        name: stream_name(call),
+        token: call.token.clone(),
+        question,
+        subscription,
+        feed: None,
+        sent: now,
+        end: now + LIFE.mul_f64(1.0 + fastrand::f64() / 2.0),
+        timer: Box::pin(tokio::time::sleep_until(now + SILENCE_MAX)),
+        stopped: Box::pin(api.stop.child_token().cancelled_owned()),
+        _waits: api.telemetry.waiter(),
+        api,
+    });
+    let lines = futures_util::stream::unfold((lines, Vec::new()), |(mut lines, mut due)| async move {
+        if due.is_empty() {
+            due = lines.next().await?;
+            due.reverse();
+        }
+        Some((due.pop()?, (lines, due)))
+    });
+    *response.body_mut() = ResponseBody::Stream(LineStream(Box::pin(lines)));
+    Ok(response)
+}
+
+/// The parameters that do not change the answer are left out, so that more streams share a feed.
+fn stream_name(call: &Call<'_>) -> String {
+    const APART: [&str; 8] = ["index", "wait", "token", "stale", "consistent", "cached", "max_stale", "pretty"];
+    let is_apart = |pair: &&str| APART.contains(&pair.split('=').next().unwrap_or_default());
+    let mut pairs: Vec<&str> = call.query.split('&').filter(|pair| !pair.is_empty() && !is_apart(pair)).collect();
+    pairs.sort_unstable();
+    format!("{}\n{}\n{}", call.route, call.rest, pairs.join("&"))
+}
+
+/// The version of a row that consists of parts with their own: equal only if all of them are.
+pub(crate) fn version(parts: impl Iterator<Item = u64>) -> u64 {
+    parts.fold(0, |sum: u64, part| (sum.rotate_left(5) ^ part).wrapping_mul(0x9E37_79B9_7F4A_7C15))
+}
+
+/// One stream. Between two lines it holds no state of the registry.
+struct Lines {
+    api: Arc<Api>,
+    name: String,
+    token: Option<Secret>,
+    question: StreamedQuery,
+    subscription: Subscription,
+    /// The feed for the caller's present permissions, and which lines were sent.
+    feed: Option<(Arc<Feed>, Position)>,
+    /// When the last line was sent.
+    sent: Instant,
+    end: Instant,
+    /// Ends no later than the silence and the stream. A line does not move it, because all timers share a lock.
+    timer: Pin<Box<Sleep>>,
+    /// Of a token that is not shared, because each wait takes its lock.
+    stopped: Pin<Box<WaitForCancellationFutureOwned>>,
+    /// Counts the stream among the blocked reads.
+    _waits: GaugeGuard,
+}
+
+/// Why a stream looks for lines.
+#[derive(PartialEq, Eq)]
+enum Wake {
+    Change,
+    Silence,
+}
+
+impl Lines {
+    /// Waits for the next lines; `None` ends the stream. The client asks again, and learns why if it has to.
+    async fn next(&mut self) -> Option<Vec<Bytes>> {
+        let mut is_first = self.feed.is_none();
+        loop {
+            let is_silent = !std::mem::take(&mut is_first) && self.wait().await? == Wake::Silence;
+            let mut due = self.due()?;
+            if due.is_empty() && is_silent {
+                due.push(self.idle_line().await?);
+            }
+            if !due.is_empty() {
+                self.sent = Instant::now();
+                return Some(due);
+            }
+        }
+    }
+
+    /// Waits until a line may be due; `None` ends the stream.
+    async fn wait(&mut self) -> Option<Wake> {
+        loop {
+            tokio::select! {
+                biased;
+                () = &mut self.stopped => return None,
+                () = &mut self.timer => {}
+                () = self.subscription.changed() => break,
+            }
+            let (now, silence_ends) = (Instant::now(), self.sent + SILENCE_MAX);
+            if now >= self.end {
+                return None;
+            }
+            if now >= silence_ends {
+                return Some(Wake::Silence);
+            }
+            self.timer.as_mut().reset(silence_ends.min(self.end));
+        }
+        if self.sent.elapsed() < GATHER {
+            tokio::time::sleep_until(self.sent + GATHER).await;
+        }
+        Some(Wake::Change)
+    }
+
+    /// The lines that the client does not have yet. `None` if it may not read any longer.
+    fn due(&mut self) -> Option<Vec<Bytes>> {
+        let registry = self.api.cluster.registry();
+        let access = self.api.access(&registry, self.token.as_ref()).ok()?;
+        self.question.permit(&access).ok()?;
+        let name = match access.fingerprint() {
+            Some(rights) => &format!("{}\n{rights}", self.name),
+            None => &self.name,
+        };
+        // With other permissions, another feed tells the whole answer.
+        let (feed, position) = match self.feed.take().filter(|(feed, _)| feed.name() == name) {
+            Some(kept) => kept,
+            None => (self.api.feeds.get(name), Position::default()),
+        };
+        // The registry may be replaced while another stream reads it: the feed takes the present one.
+        drop(registry);
+        let registry = || self.api.cluster.registry();
+        let (due, position) = feed.read(position, registry, &*self.question, &access, &self.api.answers);
+        self.feed = Some((feed, position));
+        Some(due)
+    }
+
+    /// Tells that there is nothing new, and how fresh that is.
+    async fn idle_line(&self) -> Option<Bytes> {
+        let view = self.api.cluster.query_within(Consistency::Stale, None).await.ok()?;
+        let (index, known_leader) = (self.question.index(&view.registry).on_wire(), view.known_leader);
+        let last_contact = view.last_contact.as_millis();
+        Some(format!("{{\"Index\":{index},\"KnownLeader\":{known_leader},\"LastContact\":{last_contact}}}\n").into())
+    }
+}

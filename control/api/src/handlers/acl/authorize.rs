@@ -1,0 +1,95 @@
+//! `/v1/acl/replication` and `/v1/internal/acl/authorize`: replication status, and permission checks for a token.
+
+use callboard_proto::acl::rows::ANONYMOUS;
+use callboard_proto::acl::{Level, Resource};
+use callboard_proto::api::acl::Authorization;
+use serde_json::json;
+
+use crate::input::clip;
+use crate::reply::{Failure, Response, json};
+use crate::request::Call;
+use crate::route::{Route, get, post, ready};
+use crate::route_schema::*;
+
+/// The most permission checks in one request.
+const QUESTIONS_MAX: usize = 1024;
+
+pub(crate) const ROUTES: &[Route] = &[
+    Route {
+        path: "/v1/acl/replication",
+        operations: &[get("Show the status of ACL replication, which is always disabled", |call| {
+            ready(replication(call))
+        })
+        .returns(Body::Object(REPLICATION))],
+    },
+    Route {
+        path: "/v1/internal/acl/authorize",
+        operations: &[post("Check several permissions of the caller's token", |call| Box::pin(authorize(call)))
+            .with(&[WHOSE])
+            .accepts(schema_of::<Vec<Authorization>>())
+            .returns(schema_of::<Vec<Authorization>>())],
+    },
+];
+
+const WHOSE: &[Parameter] = &[parameter(
+    "accessor",
+    "Callboard: check the token with this accessor ID instead, which needs the permission acl:read",
+    Value::Text,
+)];
+
+const REPLICATION: &[Member] = &[
+    ("Enabled", Kind::Bool),
+    ("Running", Kind::Bool),
+    ("SourceDatacenter", Kind::Text),
+    ("ReplicationType", Kind::Text),
+    ("ReplicatedIndex", Kind::Number),
+    ("LastSuccess", Kind::Text),
+    ("LastError", Kind::Text),
+];
+
+fn replication(call: &Call<'_>) -> Result<Response, Failure> {
+    call.acl_enabled()?;
+    let never = "0001-01-01T00:00:00Z";
+    let status = json!({
+        "Enabled": false, "Running": false, "SourceDatacenter": "", "ReplicationType": "", "ReplicatedIndex": 0,
+        "ReplicatedRoleIndex": 0, "ReplicatedTokenIndex": 0, "LastSuccess": never, "LastError": never,
+        "LastErrorMessage": "",
+    });
+    Ok(json(&status, call.pretty()))
+}
+
+async fn authorize(call: &mut Call<'_>) -> Result<Response, Failure> {
+    call.acl_enabled()?;
+    let mut questions: Vec<Authorization> = call.acl_body("Authorization").await?;
+    if questions.len() > QUESTIONS_MAX {
+        let text = format!("{} permission checks given; at most {QUESTIONS_MAX} are accepted", questions.len());
+        return Err(Failure::BadRequest(text));
+    }
+    let access = match call.params.filled("accessor") {
+        None => call.access()?,
+        Some(accessor) => {
+            call.acl_permit(Level::Read)?;
+            let registry = call.api.cluster.registry();
+            if accessor != ANONYMOUS && registry.acl_token(accessor).is_none() {
+                return Err(Failure::NotFound(format!("Cannot find token {:?}", clip(accessor))));
+            }
+            call.api.acl.access_of(&registry, accessor)
+        }
+    };
+    for question in &mut questions {
+        let resource = Resource::from_word(&question.resource);
+        let resource = resource.ok_or_else(|| Failure::BadRequest(unknown("Resource", &question.resource)))?;
+        let level = Level::from_word(&question.access);
+        let level = level.ok_or_else(|| Failure::BadRequest(unknown("Access", &question.access)))?;
+        question.allow = access.may(resource, &question.segment, level);
+    }
+    Ok(json(&questions, call.pretty()))
+}
+
+fn unknown(field: &str, text: &str) -> String {
+    let accepted = match field {
+        "Access" => "read, list, write".to_owned(),
+        _ => Resource::ALL.map(Resource::as_str).join(", "),
+    };
+    format!("Invalid {field} {:?}; accepted: {accepted}", clip(text))
+}

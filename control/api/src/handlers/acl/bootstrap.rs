@@ -1,0 +1,116 @@
+//! `/v1/acl/bootstrap` and `/v1/agent/token/`: the first management token, and the tokens of this node.
+
+use callboard_cluster::acl::{Secret, TokenUse, UnknownToken, now, seed};
+use callboard_proto::Index;
+use callboard_proto::acl::rows::MANAGEMENT;
+use callboard_proto::acl::{Level, Resource};
+use callboard_proto::api::acl::{AgentTokenRequest, BootstrapRequest, Token};
+use callboard_proto::api::decode::{Unknown, from_slice};
+use callboard_registry::{AclCommand, Command};
+use tracing::warn;
+
+use super::input::uuid;
+use super::show::shown;
+use crate::input::clip;
+use crate::reply::{self, Failure, Response, json};
+use crate::request::{BODY_MAX, Call};
+use crate::route::{Route, put};
+use crate::route_schema::*;
+
+pub(crate) const ROUTES: &[Route] = &[
+    Route {
+        path: "/v1/acl/bootstrap",
+        operations: &[put("Create the first management token", |call| Box::pin(bootstrap(call)))
+            .accepts(maybe::<BootstrapRequest>())
+            .returns(schema_of::<Token>())],
+    },
+    Route {
+        path: "/v1/agent/token/",
+        operations: &[put("Replace a token that this node uses", |call| Box::pin(agent_token(call)))
+            .of("use")
+            .accepts(schema_of::<AgentTokenRequest>())
+            .returns(Body::Empty)],
+    },
+];
+
+async fn bootstrap(call: &mut Call<'_>) -> Result<Response, Failure> {
+    call.acl_enabled()?;
+    let body = call.body(BODY_MAX).await?;
+    let request: BootstrapRequest = match body.is_empty() {
+        true => BootstrapRequest::default(),
+        false => from_slice(&body, Unknown::Refuse)?,
+    };
+    let secret = match request.bootstrap_secret.as_str() {
+        "" => uuid::Uuid::new_v4().to_string(),
+        text => {
+            uuid("BootstrapSecret", text)
+                .map_err(|_| Failure::BadRequest("Invalid BootstrapSecret: a UUID is expected".to_owned()))?;
+            text.to_owned()
+        }
+    };
+    let secret = Secret::new(&secret);
+    let reset = reset(call);
+    let (settings, registry) = (call.api.acl.settings(), call.api.cluster.registry());
+    if registry.acl_policy(MANAGEMENT).is_none() {
+        // The leader has just been elected, and has not written the policy of the token yet.
+        let management = settings.initial_management.as_ref();
+        let seed = settings.with_secret(&call.api.cluster, seed::command(management, now()), management).await;
+        call.api.cluster.propose(Command::Acl(seed)).await?;
+    }
+    let token = seed::management(&secret, "Bootstrap Token (Global Management)", now());
+    let accessor = token.accessor.clone();
+    let command = AclCommand::Bootstrap { token: Box::new(token), reset };
+    let command = settings.with_secret(&call.api.cluster, command, Some(&secret)).await;
+    call.api.cluster.propose(Command::Acl(command)).await?;
+    if let (Some(_), Some(path)) = (reset, &call.api.acl.settings().reset_file)
+        && let Err(error) = std::fs::remove_file(path)
+    {
+        // Harmless: the file allows only one reset.
+        warn!(
+            error = &error as &dyn std::error::Error,
+            "could not delete the ACL bootstrap reset file; it has no further effect"
+        );
+    }
+    let registry = call.api.cluster.registry();
+    let row = registry.acl_token(&accessor).ok_or(UnknownToken)?;
+    let token = shown(&registry, row, secret.reveal());
+    Ok(json(&Token { id: secret.reveal().to_string(), ..token }, call.pretty()))
+}
+
+/// The reset index that an operator wrote into the data folder to allow another bootstrap.
+fn reset(call: &Call<'_>) -> Option<Index> {
+    let path = call.api.acl.settings().reset_file.as_ref()?;
+    let text = match std::fs::read_to_string(path) {
+        Ok(text) => text,
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return None,
+        Err(error) => {
+            warn!(
+                error = &error as &dyn std::error::Error,
+                ?path,
+                "could not read the ACL bootstrap reset file; bootstrap not allowed"
+            );
+            return None;
+        }
+    };
+    let index = text.trim().parse().ok();
+    if index.is_none() {
+        warn!(?path, "the ACL bootstrap reset file contains no number; bootstrap not allowed");
+    }
+    index
+}
+
+async fn agent_token(call: &mut Call<'_>) -> Result<Response, Failure> {
+    call.acl_enabled()?;
+    call.permit(Resource::Agent, call.api.identity.node_name.as_str(), Level::Write)?;
+    let token_use = TokenUse::from_name(call.rest);
+    let token_use = token_use.ok_or_else(|| Failure::NotFound(format!("Token {:?} is unknown", clip(call.rest))))?;
+    let body = call.body(BODY_MAX).await?;
+    let request: AgentTokenRequest = from_slice(&body, Unknown::Ignore)?;
+    call.api.acl.set_token(token_use, &request.token).map_err(|error| {
+        warn!(error = &error as &dyn std::error::Error, "could not store an agent token");
+        Failure::Refused(
+            "the token is in use until this node stops, but could not be stored in the data folder".to_owned(),
+        )
+    })?;
+    Ok(reply::empty())
+}

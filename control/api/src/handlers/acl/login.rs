@@ -1,0 +1,62 @@
+//! `/v1/acl/login` and `/v1/acl/logout`: tokens that are created and deleted by a login.
+
+use callboard_cluster::acl::{Secret, UnknownToken, login, now};
+use callboard_proto::api::acl::{LoginRequest, Token};
+use callboard_registry::{AclCommand, Command, Write};
+
+use super::show::shown;
+use crate::input::clip;
+use crate::reply::{Failure, Response, json};
+use crate::request::Call;
+use crate::route::{Route, post};
+use crate::route_schema::*;
+
+pub(crate) const ROUTES: &[Route] = &[
+    Route {
+        path: "/v1/acl/login",
+        operations: &[post("Log in: exchange a JWT for a token", |call| Box::pin(log_in(call)))
+            .accepts(schema_of::<LoginRequest>())
+            .returns(schema_of::<Token>())],
+    },
+    Route {
+        path: "/v1/acl/logout",
+        operations: &[post("Log out: delete the token that a login created", |call| Box::pin(log_out(call)))
+            .accepts(Body::Empty)
+            .returns(schema_of::<bool>())],
+    },
+];
+
+async fn log_in(call: &mut Call<'_>) -> Result<Response, Failure> {
+    call.acl_enabled()?;
+    let request: LoginRequest = call.acl_body("Login").await?;
+    let registry = call.api.cluster.registry();
+    let method = registry.acl_auth_method(&request.auth_method).ok_or_else(|| {
+        Failure::Forbidden(format!("ACL not found: auth method {:?} not found", clip(&request.auth_method)))
+    })?;
+    let secret = Secret::new(&uuid::Uuid::new_v4().to_string());
+    let token = login::token(&registry, call.api.acl.settings(), method, &request, &secret, now()).map_err(
+        |error| match error {
+            login::LoginError::Refused(_) | login::LoginError::NoRule => Failure::Forbidden(error.to_string()),
+            login::LoginError::Unsupported(_) | login::LoginError::Settings(_) => Failure::Refused(error.to_string()),
+        },
+    )?;
+    let accessor = token.accessor.clone();
+    let command = AclCommand::TokenPut { token: Box::new(token), write: Write::Create };
+    let command = call.api.acl.settings().with_secret(&call.api.cluster, command, Some(&secret)).await;
+    call.api.cluster.propose(Command::Acl(command)).await?;
+    let registry = call.api.cluster.registry();
+    let row = registry.acl_token(&accessor).ok_or(UnknownToken)?;
+    Ok(json(&shown(&registry, row, secret.reveal()), call.pretty()))
+}
+
+async fn log_out(call: &Call<'_>) -> Result<Response, Failure> {
+    call.acl_enabled()?;
+    let access = call.access()?;
+    let accessor = match access.token() {
+        Some(token) if call.token.is_some() && !token.auth_method.is_empty() => token.accessor.clone(),
+        _ => return Err(Failure::Forbidden("Permission denied: this token was not created by a login".to_owned())),
+    };
+    let command = AclCommand::TokensDelete { accessors: vec![accessor] };
+    call.api.cluster.propose(Command::Acl(command)).await?;
+    Ok(json(&true, call.pretty()))
+}

@@ -1,0 +1,139 @@
+//! `/v1/acl/role…`: permissions shared by several tokens.
+
+use std::sync::Arc;
+
+use callboard_cluster::acl::digest;
+use callboard_proto::Index;
+use callboard_proto::acl::Level;
+use callboard_proto::acl::rows::{RoleRow, Sources};
+use callboard_proto::api::acl::{Given, Role, RoleRequest};
+use callboard_proto::filter::shapes::Roles;
+use callboard_proto::text::Text;
+use callboard_registry::{AclCommand, AclTopic, Command, Registry, Write};
+use http::StatusCode;
+
+use super::input::{description, name, sources, uuid};
+use super::management::check_role;
+use super::read::{Missing, row, rows};
+use super::show::shown_role;
+use crate::reply::{Failure, Response, json};
+use crate::request::Call;
+use crate::route::{Route, delete, get, put};
+use crate::route_schema::*;
+
+/// The longest name of a role.
+const NAME_MAX: usize = 256;
+const WHICH: &[Parameter] = &[parameter("policy", "Return only roles with this policy id", Value::Text)];
+
+pub(crate) const ROUTES: &[Route] = &[
+    Route {
+        path: "/v1/acl/roles",
+        operations: &[get("List roles", |call| Box::pin(list(call)))
+            .with(&[READ, FILTER, WHICH])
+            .returns(schema_of::<Vec<Role>>())],
+    },
+    Route {
+        path: "/v1/acl/role",
+        operations: &[put("Create a role", |call| Box::pin(create(call)))
+            .accepts(schema_of::<RoleRequest>())
+            .returns(schema_of::<Role>())],
+    },
+    Route {
+        path: "/v1/acl/role/name/",
+        operations: &[get("Read a role by name", |call| Box::pin(by_name(call)))
+            .with(&[READ])
+            .returns(schema_of::<Role>())],
+    },
+    Route {
+        path: "/v1/acl/role/",
+        operations: &[
+            get("Read a role by id", |call| Box::pin(by_id(call))).of("id").with(&[READ]).returns(schema_of::<Role>()),
+            put("Update a role", |call| Box::pin(change(call)))
+                .of("id")
+                .accepts(schema_of::<RoleRequest>())
+                .returns(schema_of::<Role>()),
+            delete("Delete a role and all links to it", |call| Box::pin(remove(call)))
+                .of("id")
+                .returns(schema_of::<bool>()),
+        ],
+    },
+];
+
+/// The response for a missing role.
+const MISSING: Missing = (StatusCode::NOT_FOUND, "Role not found");
+
+async fn list(call: &Call<'_>) -> Result<Response, Failure> {
+    let policy = call.params.filled("policy").map(str::to_owned);
+    let shown = |registry: &Registry| {
+        let wanted = |row: &&Arc<RoleRow>| {
+            policy.as_ref().is_none_or(|id| row.sources.policies.iter().any(|linked| **linked == **id))
+        };
+        let mut roles: Vec<Role> = registry.acl_roles().filter(wanted).map(|row| shown_role(registry, row)).collect();
+        roles.sort_by(|one, other| one.name.cmp(&other.name));
+        roles
+    };
+    rows::<Roles, _>(call, AclTopic::Roles, shown).await
+}
+
+async fn by_id(call: &Call<'_>) -> Result<Response, Failure> {
+    call.acl_enabled()?;
+    let id: Text = call.argument("Missing role ID")?.into();
+    let shown = |registry: &Registry| registry.acl_role(&id).map(|row| shown_role(registry, row));
+    row(call, AclTopic::Roles, shown, MISSING).await
+}
+
+async fn by_name(call: &Call<'_>) -> Result<Response, Failure> {
+    call.acl_enabled()?;
+    let name: Text = call.argument("Missing role Name")?.into();
+    let shown = |registry: &Registry| registry.acl_role_named(&name).map(|row| shown_role(registry, row));
+    row(call, AclTopic::Roles, shown, MISSING).await
+}
+
+async fn create(call: &mut Call<'_>) -> Result<Response, Failure> {
+    call.acl_permit(Level::Write)?;
+    let request: RoleRequest = call.acl_body("Role").await?;
+    if !request.id.is_empty() {
+        return Err(Failure::BadRequest("Cannot specify the ID when creating a new role".to_owned()));
+    }
+    put_role(call, uuid::Uuid::new_v4().to_string().into(), request, Write::Create).await
+}
+
+async fn change(call: &mut Call<'_>) -> Result<Response, Failure> {
+    call.acl_permit(Level::Write)?;
+    let id: Text = call.argument("Missing role ID")?.into();
+    let request: RoleRequest = call.acl_body("Role").await?;
+    if !request.id.is_empty() && *request.id != *id {
+        return Err(Failure::BadRequest("Role ID in URL and payload do not match".to_owned()));
+    }
+    uuid("role ID", &id)?;
+    put_role(call, id, request, Write::Update).await
+}
+
+async fn put_role(call: &Call<'_>, id: Text, request: RoleRequest, write: Write) -> Result<Response, Failure> {
+    let registry = call.api.cluster.registry();
+    let given = Given {
+        policies: request.policies,
+        services: request.service_identities,
+        nodes: request.node_identities,
+        templated: request.templated_policies,
+    };
+    let name = name("Role", &request.name, NAME_MAX)?;
+    let (description, sources) = (description(&request.description)?, sources(&registry, &given)?);
+    check_role(&registry, &id, &sources)?;
+    let hash = digest(&(&name, &description, &sources));
+    let (created, modified) = (Index::ZERO, Index::ZERO);
+    let role = Box::new(RoleRow { id: id.clone(), name, description, sources, hash, created, modified });
+    call.api.cluster.propose(Command::Acl(AclCommand::RolePut { role, write })).await?;
+    let registry = call.api.cluster.registry();
+    let row = registry.acl_role(&id).ok_or(callboard_cluster::acl::UnknownToken)?;
+    Ok(json(&shown_role(&registry, row), call.pretty()))
+}
+
+async fn remove(call: &Call<'_>) -> Result<Response, Failure> {
+    call.acl_permit(Level::Write)?;
+    let id: Text = call.argument("Missing role ID")?.into();
+    uuid("role ID", &id)?;
+    check_role(&call.api.cluster.registry(), &id, &Sources::default())?;
+    call.api.cluster.propose(Command::Acl(AclCommand::RoleDelete { id })).await?;
+    Ok(json(&true, call.pretty()))
+}

@@ -1,0 +1,206 @@
+//! `/v1/acl/token…`: creates, updates, copies and deletes tokens.
+
+use std::time::Duration;
+
+use callboard_cluster::acl::{Secret, now, seed};
+use callboard_proto::acl::Level;
+use callboard_proto::acl::rows::{ANONYMOUS, SecretHash, TokenRow};
+use callboard_proto::api::acl::{Given, HIDDEN, Link, TokenRequest, parse_timestamp};
+use callboard_proto::api::decode::{Unknown, from_slice};
+use callboard_proto::text::Text;
+use callboard_registry::{AclCommand, Command, Registry, Write};
+use serde::Deserialize;
+
+use super::input::{description, ids, sources, uuid};
+use super::management::{check_token_deletion, check_token_update};
+use super::show::shown;
+use crate::input::clip;
+use crate::reply::{Failure, Response, json};
+use crate::request::{BODY_MAX, Call};
+
+/// The default limits for the lifetime of a token.
+const EXPIRATION: (Duration, Duration) = (Duration::from_secs(60), Duration::from_secs(24 * 60 * 60));
+/// The prefix of ids reserved for built-in tokens.
+const RESERVED: &str = "00000000-0000-0000-0000-0000000000";
+
+/// The given secret, or a new one.
+fn secret(text: &str) -> Result<Secret, Failure> {
+    if text.is_empty() {
+        return Ok(Secret::new(&uuid::Uuid::new_v4().to_string()));
+    }
+    // The text is not repeated, because it may be a secret.
+    uuid("Token SecretID", text)
+        .map_err(|_| Failure::Refused("Invalid Token SecretID: a UUID is expected".to_owned()))?;
+    match text.starts_with(RESERVED) {
+        true => Err(Failure::Refused("Invalid Token SecretID: UUIDs with this beginning are reserved".to_owned())),
+        false => Ok(Secret::new(text)),
+    }
+}
+
+/// The expiration time of a new token.
+fn expires(call: &Call<'_>, request: &TokenRequest, now: Duration) -> Result<Option<Duration>, Failure> {
+    let ttl = request.expiration_ttl.and_then(|ttl| ttl.positive());
+    let time = request.expiration_time.as_deref().filter(|text| !text.is_empty() && !text.starts_with("0001-01-01"));
+    let ends = match (ttl, time) {
+        (None, None) => return Ok(None),
+        (Some(_), Some(_)) => {
+            let text = "Invalid Token: ExpirationTTL and ExpirationTime cannot both be set";
+            return Err(Failure::BadRequest(text.to_owned()));
+        }
+        (Some(ttl), None) => now.saturating_add(ttl),
+        (None, Some(text)) => parse_timestamp(text).ok_or_else(|| {
+            let text = clip(text);
+            Failure::BadRequest(format!("Invalid Token: ExpirationTime {text:?} is not an RFC 3339 time in UTC"))
+        })?,
+    };
+    let (min, max) = call.api.acl.settings().expiration.unwrap_or(EXPIRATION);
+    let left = ends.checked_sub(now).unwrap_or_default();
+    let go = callboard_proto::duration::GoDuration::from;
+    if left < min {
+        return Err(Failure::Refused(format!("Invalid Token: it cannot end less than {} in the future", go(min))));
+    }
+    if left > max {
+        return Err(Failure::Refused(format!("Invalid Token: it cannot end more than {} in the future", go(max))));
+    }
+    Ok(Some(ends))
+}
+
+fn roles(registry: &Registry, links: &[Link]) -> Result<Vec<Text>, Failure> {
+    let by_id = |id: &str| registry.acl_role(id).map(|role| &role.id);
+    ids("role", links, by_id, |name| registry.acl_role_named(name).map(|role| &role.id))
+}
+
+fn split(request: &TokenRequest) -> Given {
+    Given {
+        policies: request.policies.clone(),
+        services: request.service_identities.clone(),
+        nodes: request.node_identities.clone(),
+        templated: request.templated_policies.clone(),
+    }
+}
+
+pub(crate) async fn create(call: &mut Call<'_>) -> Result<Response, Failure> {
+    call.acl_permit(Level::Write)?;
+    let request: TokenRequest = call.acl_body("Token").await?;
+    let registry = call.api.cluster.registry();
+    if !request.accessor_id.is_empty() {
+        uuid("Token AccessorID", &request.accessor_id)?;
+        if request.accessor_id.starts_with(RESERVED) {
+            let text = "Invalid Token AccessorID: UUIDs with this beginning are reserved";
+            return Err(Failure::Refused(text.to_owned()));
+        }
+    }
+    if request.auth_method.as_ref().is_some_and(|method| !method.is_empty()) {
+        let text = "Invalid Token: AuthMethod is set by a login only";
+        return Err(Failure::BadRequest(text.to_owned()));
+    }
+    let secret = secret(&request.secret_id)?;
+    let started = now();
+    let mut token = seed::token(&secret, "", sources(&registry, &split(&request))?, started);
+    token.description = description(&request.description)?;
+    token.roles = roles(&registry, &request.roles)?;
+    token.local = request.local;
+    token.expires = expires(call, &request, started)?;
+    if !request.accessor_id.is_empty() {
+        token.accessor = request.accessor_id.as_str().into();
+    }
+    put_new(call, token, &secret).await
+}
+
+/// Creates a token, and responds with its secret.
+async fn put_new(call: &Call<'_>, token: TokenRow, secret: &Secret) -> Result<Response, Failure> {
+    let token = seed::digested(token);
+    let accessor = token.accessor.clone();
+    let command = AclCommand::TokenPut { token: Box::new(token), write: Write::Create };
+    let command = call.api.acl.settings().with_secret(&call.api.cluster, command, Some(secret)).await;
+    call.api.cluster.propose(Command::Acl(command)).await?;
+    let registry = call.api.cluster.registry();
+    let row = registry.acl_token(&accessor).ok_or(callboard_cluster::acl::UnknownToken)?;
+    Ok(json(&shown(&registry, row, secret.reveal()), call.pretty()))
+}
+
+pub(crate) async fn change(call: &mut Call<'_>) -> Result<Response, Failure> {
+    call.acl_permit(Level::Write)?;
+    if let Some(accessor) = call.rest.strip_suffix("/clone") {
+        return copy(call, accessor).await;
+    }
+    let accessor: Text = call.argument("Missing token AccessorID")?.into();
+    let request: TokenRequest = call.acl_body("Token").await?;
+    if !request.accessor_id.is_empty() && *request.accessor_id != *accessor {
+        let text = "Token Accessor ID in URL and payload do not match";
+        return Err(Failure::BadRequest(text.to_owned()));
+    }
+    let registry = call.api.cluster.registry();
+    let known = registry.acl_token(&accessor).ok_or(callboard_cluster::acl::UnknownToken)?;
+    if !same_secret(&request.secret_id, &known.secret) {
+        return Err(Failure::Refused("Changing a token's SecretID is not permitted".to_owned()));
+    }
+    let time = request.expiration_time.as_deref().filter(|text| !text.is_empty());
+    if time.is_some_and(|text| parse_timestamp(text) != known.expires) {
+        return Err(Failure::Refused("Changing a token's ExpirationTime is not permitted".to_owned()));
+    }
+    let token = TokenRow {
+        description: description(&request.description)?,
+        sources: sources(&registry, &split(&request))?,
+        roles: roles(&registry, &request.roles)?,
+        ..(**known).clone()
+    };
+    check_token_update(&registry, &token)?;
+    let command = AclCommand::TokenPut { token: Box::new(seed::digested(token)), write: Write::Update };
+    call.api.cluster.propose(Command::Acl(command)).await?;
+    let registry = call.api.cluster.registry();
+    let row = registry.acl_token(&accessor).ok_or(callboard_cluster::acl::UnknownToken)?;
+    let secret = call.api.acl.settings().shown_secret(&registry, &call.access_in(&registry)?, row);
+    Ok(json(&shown(&registry, row, secret), call.pretty()))
+}
+
+/// Whether the secret in an update is empty, hidden or unchanged.
+fn same_secret(given: &str, known: &SecretHash) -> bool {
+    given.is_empty() || given == HIDDEN || Secret::new(given).is(known)
+}
+
+/// The body of a copy request.
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+struct CopyRequest {
+    description: String,
+}
+
+async fn copy(call: &mut Call<'_>, accessor: &str) -> Result<Response, Failure> {
+    let request = match call.body(BODY_MAX).await? {
+        body if body.is_empty() => CopyRequest::default(),
+        body => from_slice(&body, Unknown::Ignore)
+            .map_err(|error| Failure::BadRequest(format!("Token decoding failed: {}", error.detail())))?,
+    };
+    let registry = call.api.cluster.registry();
+    let known = registry.acl_token(accessor).ok_or(callboard_cluster::acl::UnknownToken)?;
+    if !known.auth_method.is_empty() {
+        return Err(Failure::Refused("Cannot clone a token that was created by a login".to_owned()));
+    }
+    let secret = secret("")?;
+    let text = if request.description.is_empty() { &*known.description } else { request.description.as_str() };
+    let token = TokenRow {
+        roles: known.roles.clone(),
+        local: known.local,
+        expires: known.expires,
+        ..seed::token(&secret, &description(text)?, known.sources.clone(), now())
+    };
+    put_new(call, token, &secret).await
+}
+
+pub(crate) async fn remove(call: &Call<'_>) -> Result<Response, Failure> {
+    call.acl_permit(Level::Write)?;
+    let accessor: Text = call.argument("Missing token AccessorID")?.into();
+    if &*accessor != ANONYMOUS {
+        uuid("Token AccessorID", &accessor)?;
+    }
+    let registry = call.api.cluster.registry();
+    if call.access_in(&registry)?.token().is_some_and(|own| own.accessor == accessor) {
+        let text = "Deletion of the request's authorization token is not permitted";
+        return Err(Failure::Refused(text.to_owned()));
+    }
+    check_token_deletion(&registry, &accessor)?;
+    let command = AclCommand::TokensDelete { accessors: vec![accessor] };
+    call.api.cluster.propose(Command::Acl(command)).await?;
+    Ok(json(&true, call.pretty()))
+}

@@ -1,0 +1,213 @@
+//! `/v1/agent/check…`: checks of a node, and heartbeats of TTL checks.
+
+use std::collections::BTreeMap;
+
+use callboard_cluster::acl::of_check;
+use callboard_node::check::{Heartbeat, HeartbeatError};
+use callboard_node::local_state::{Answer, Written, is_final};
+use callboard_proto::acl::Level;
+use callboard_proto::api::check::{CheckRequest, CheckUpdate};
+use callboard_proto::api::decode::{Unknown, from_slice};
+use callboard_proto::api::health::HealthCheck;
+use callboard_proto::api::query::ReadOptions;
+use callboard_proto::check::SERF_HEALTH;
+use callboard_proto::definition::Figures;
+use callboard_proto::text::Text;
+use callboard_proto::{Check, CheckId, CheckStatus, Index, InstanceId};
+use callboard_registry::{Command, Missing, Registration};
+
+use super::presence::{self, PRESENCE};
+use crate::reply::{Failure, Response, json};
+use crate::request::{BODY_MAX, Call, Owner};
+use crate::route::{Route, get, put, ready};
+use crate::route_schema::*;
+use crate::row_filter::filter;
+use crate::{Api, reply};
+
+pub(crate) const ROUTES: &[Route] = &[
+    Route {
+        path: "/v1/agent/checks",
+        operations: &[get("List the checks on a node", |call| ready(checks(call)))
+            .with(&[SCOPE, FILTER])
+            .returns(schema_of::<BTreeMap<Text, HealthCheck>>())],
+    },
+    Route {
+        path: "/v1/agent/check/register",
+        operations: &[put("Register a check on a node", |call| Box::pin(register(call)))
+            .with(&[SCOPE])
+            .accepts(schema_of::<CheckRequest>())
+            .returns(Body::Empty)],
+    },
+    Route {
+        path: "/v1/agent/check/deregister/",
+        operations: &[put("Deregister a check from a node", |call| Box::pin(deregister(call)))
+            .of("id")
+            .with(&[SCOPE])
+            .accepts(Body::Empty)
+            .returns(Body::Empty)],
+    },
+    Route {
+        path: "/v1/agent/check/pass/",
+        operations: &[put("Send a heartbeat for a TTL check: passing", |call| {
+            Box::pin(update_ttl(call, CheckStatus::Passing))
+        })
+        .of("id")
+        .with(&[SCOPE, NOTE, PRESENCE])
+        .accepts(Body::Empty)
+        .returns(Body::Empty)],
+    },
+    Route {
+        path: "/v1/agent/check/warn/",
+        operations: &[put("Send a heartbeat for a TTL check: warning", |call| {
+            Box::pin(update_ttl(call, CheckStatus::Warning))
+        })
+        .of("id")
+        .with(&[SCOPE, NOTE, PRESENCE])
+        .accepts(Body::Empty)
+        .returns(Body::Empty)],
+    },
+    Route {
+        path: "/v1/agent/check/fail/",
+        operations: &[put("Send a heartbeat for a TTL check: critical", |call| {
+            Box::pin(update_ttl(call, CheckStatus::Critical))
+        })
+        .of("id")
+        .with(&[SCOPE, NOTE, PRESENCE])
+        .accepts(Body::Empty)
+        .returns(Body::Empty)],
+    },
+    Route {
+        path: "/v1/agent/check/update/",
+        operations: &[put("Send a heartbeat for a TTL check with status and output", |call| Box::pin(update(call)))
+            .of("id")
+            .with(&[SCOPE, PRESENCE])
+            .accepts(schema_of::<CheckUpdate>())
+            .returns(Body::Empty)],
+    },
+];
+
+/// A check as the agent shows it: with the latest output, which may not be in the registry yet, and without catalog
+/// indexes.
+pub(crate) fn shown(api: &Api, check: &Check) -> HealthCheck {
+    let mut shown = HealthCheck::of(check);
+    shown.create_index = Index::ZERO;
+    shown.modify_index = Index::ZERO;
+    if let Some(output) = api.checks.newest_output(check) {
+        shown.output = output;
+    }
+    shown
+}
+
+fn checks(call: &Call<'_>) -> Result<Response, Failure> {
+    let scope = call.scope()?;
+    let options = ReadOptions::from_params(&call.params)?;
+    let filter = filter::<HealthCheck>(&options)?;
+    let registry = call.api.local.view();
+    let access = call.access_in(&registry)?;
+    let checks: BTreeMap<&CheckId, HealthCheck> = registry
+        .checks_on(&scope.node.name)
+        .filter(|check| {
+            let (resource, name) = of_check(check);
+            access.allows(resource, name, Level::Read)
+        })
+        .filter(|check| check.id.as_str() != SERF_HEALTH)
+        .map(|check| (&check.id, shown(call.api, check)))
+        .filter(|(_, check)| filter.matches(check))
+        .collect();
+    let mut response = json(&checks, call.pretty());
+    if access.left_out() {
+        reply::mark_filtered(&mut response);
+    }
+    Ok(response)
+}
+
+async fn register(call: &mut Call<'_>) -> Result<Response, Failure> {
+    let scope = call.scope()?;
+    let body = call.body(BODY_MAX).await?;
+    let request: CheckRequest = from_slice(&body, Unknown::Refuse)?;
+    let instance = match request.service_id.as_str() {
+        "" => InstanceId::none(),
+        text => InstanceId::parse(text).map_err(|error| Failure::BadRequest(format!("Invalid ServiceID: {error}")))?,
+    };
+    let new = request.validate(&scope.node.name, instance, None, None)?;
+    call.api.checks.allows(&new.check)?;
+    let (node, id, owner) = (scope.node.name.clone(), new.check.id.clone(), scope.owner);
+    let mut registration = Registration {
+        node: scope.node,
+        node_update: scope.update,
+        instance: None,
+        checks: vec![new],
+        checks_replace: false,
+    };
+    call.permit_own_registration(&mut registration)?;
+    if call.write_as(owner, Command::Register(Box::new(registration))).await? == Written::Registry {
+        call.api.checks.registered(&node, vec![id]).await;
+    }
+    Ok(reply::empty())
+}
+
+fn check_id(text: &str) -> Result<CheckId, Failure> {
+    CheckId::parse(text).map_err(|_| {
+        Failure::NotFound(format!("Unknown check ID {text:?}. Ensure that the check ID is passed, not the check name."))
+    })
+}
+
+async fn deregister(call: &Call<'_>) -> Result<Response, Failure> {
+    let scope = call.scope()?;
+    let (node, id) = (scope.node.name, check_id(call.rest)?);
+    call.permit_check(&node, &id)?;
+    call.write_as(scope.owner, Command::DeregisterCheck { node, id, missing: Missing::Refuse }).await?;
+    Ok(reply::empty())
+}
+
+/// `pass`, `warn` and `fail`: the path contains the status, the query the output.
+async fn update_ttl(call: &Call<'_>, status: CheckStatus) -> Result<Response, Failure> {
+    let output = call.params.get("note").unwrap_or("").to_owned();
+    deliver(call, status, output, None).await
+}
+
+/// `update`: the body contains status and output.
+async fn update(call: &mut Call<'_>) -> Result<Response, Failure> {
+    let body = call.body(BODY_MAX).await?;
+    let update: CheckUpdate = from_slice(&body, Unknown::Refuse)?;
+    let status = update.status.parse().map_err(|_| {
+        let status: String = update.status.chars().take(64).collect();
+        Failure::BadRequest(format!("Invalid check status: '{status}'; Status must be passing, warning or critical"))
+    })?;
+    deliver(call, status, update.output, update.figures).await
+}
+
+async fn deliver(
+    call: &Call<'_>,
+    status: CheckStatus,
+    output: String,
+    figures: Option<Figures>,
+) -> Result<Response, Failure> {
+    let scope = call.scope()?;
+    let presence = presence::named(call)?;
+    let beat = Heartbeat { node: scope.node.name, id: check_id(call.rest)?, status, output, figures, presence };
+    call.permit_check(&beat.node, &beat.id)?;
+    if scope.owner == Owner::Elsewhere || !call.api.local.has_check(&beat.id) {
+        call.api.checks.heartbeat(beat).await?;
+        return Ok(reply::empty());
+    }
+    let (checks, sent) = (call.api.checks.clone(), beat.clone());
+    let delivered = async move |answer: Answer| {
+        let result = checks.heartbeat(sent).await;
+        answer.take().then_some(result)
+    };
+    match call.api.local.attempt(delivered).await {
+        Some(Err(HeartbeatError::Cluster(error))) if !is_final(&error) => {}
+        Some(result) => {
+            result?;
+            return Ok(reply::empty());
+        }
+        None => {}
+    }
+    // The registry gets the status as soon as there is a leader.
+    let registry = call.api.local.view();
+    let (status, output) = call.api.checks.judge(&registry, &beat)?;
+    let command = Command::UpdateCheck { node: beat.node, id: beat.id, status, output };
+    call.api.local.keep(call.writer(), command).await?;
+    Ok(reply::empty())
+}

@@ -1,0 +1,114 @@
+//! `/v1/agent/connect…`: certificates and authorization for mesh proxies.
+
+use callboard_node::connect::Leaf;
+use callboard_proto::acl::{Level, Resource};
+use callboard_proto::api::connect::{AuthorizeAnswer, AuthorizeRequest, CaRoots, LeafShown};
+use callboard_proto::api::decode::{Unknown, from_slice};
+use callboard_proto::api::meta;
+use callboard_proto::index::wait_for;
+use callboard_proto::intention::{Intention, ServiceId, decide};
+use http::{HeaderName, HeaderValue};
+
+use crate::handlers::connect::ca::{Shape, roots};
+use crate::handlers::connect::intention_input::rows;
+use crate::read_headers::stamp_cache;
+use crate::reply::{Failure, Response, json};
+use crate::request::{BODY_MAX, Call};
+use crate::route::{self, Route};
+use crate::route_schema::*;
+use crate::timestamp::rfc3339;
+
+pub(crate) const ROUTES: &[Route] = &[
+    Route {
+        path: "/v1/agent/connect/ca/roots",
+        operations: &[route::get("List the root certificates of the service mesh", |call| {
+            Box::pin(roots(call, Shape::Json))
+        })
+        .with(&[READ])
+        .returns(schema_of::<CaRoots>())],
+    },
+    Route {
+        path: "/v1/agent/connect/ca/leaf/",
+        operations: &[route::get("Get a certificate and private key for a service", |call| Box::pin(leaf(call)))
+            .of("service")
+            .with(&[READ])
+            .returns(schema_of::<LeafShown>())],
+    },
+    Route {
+        path: "/v1/agent/connect/authorize",
+        operations: &[route::post("Check whether a client may connect to a service", |call| Box::pin(authorize(call)))
+            .accepts(schema_of::<AuthorizeRequest>())
+            .returns(schema_of::<AuthorizeAnswer>())],
+    },
+];
+
+const INDEX: HeaderName = HeaderName::from_static(meta::INDEX);
+const KNOWN_LEADER: HeaderName = HeaderName::from_static(meta::KNOWN_LEADER);
+const LAST_CONTACT: HeaderName = HeaderName::from_static(meta::LAST_CONTACT);
+
+async fn leaf(call: &mut Call<'_>) -> Result<Response, Failure> {
+    let options = call.read_options()?;
+    let service = call.argument("Missing service name")?;
+    if service.len() > 255 || service.chars().any(char::is_control) {
+        return Err(Failure::BadRequest("Invalid service name: expected up to 255 printable characters".to_owned()));
+    }
+    call.permit(Resource::Service, service, Level::Write)?;
+    // Counted as a blocked read, like every read with an index.
+    let _waits = options.index.map(|_| call.api.telemetry.waiter());
+    let wait = wait_for(options.wait, fastrand::u64(..));
+    let leaf = call.api.authority.leaf(service, options.index, wait).await?;
+    // The permission may have been removed during the wait.
+    call.permit(Resource::Service, service, Level::Write)?;
+    let view = call.api.cluster.query(callboard_proto::api::query::Consistency::Stale).await?;
+    let mut response = json(&show(&leaf), call.pretty());
+    let headers = response.headers_mut();
+    headers.insert(INDEX, HeaderValue::from(leaf.index.on_wire().0));
+    headers.insert(KNOWN_LEADER, HeaderValue::from_static(if view.known_leader { "true" } else { "false" }));
+    headers.insert(LAST_CONTACT, HeaderValue::from(view.last_contact.as_millis() as u64));
+    stamp_cache(&mut response, call);
+    Ok(response)
+}
+
+async fn authorize(call: &mut Call<'_>) -> Result<Response, Failure> {
+    let options = call.read_options()?;
+    let body = call.body(BODY_MAX).await?;
+    let asked: AuthorizeRequest = from_slice(&body, Unknown::Refuse)?;
+    if asked.target.is_empty() {
+        return Err(Failure::BadRequest("Target service must be specified".to_owned()));
+    }
+    for (field, given) in [("Namespace", &asked.namespace), ("Partition", &asked.partition)] {
+        if !matches!(given.as_str(), "" | "default") {
+            return Err(Failure::BadRequest(format!("{field} must be \"default\"; no other is supported")));
+        }
+    }
+    let caller = ServiceId::parse(&asked.client_cert_uri).ok_or_else(|| {
+        let expected = "spiffe://DOMAIN/ns/default/dc/DATACENTER/svc/SERVICE";
+        Failure::BadRequest(format!("ClientCertURI not a valid Connect identifier; expected {expected}"))
+    })?;
+    call.permit(Resource::Service, &asked.target, Level::Write)?;
+    let view = call.api.cluster.query(options.consistency).await?;
+    let default = call.api.authority.default_action();
+    let intentions = Intention::all(rows(&view.registry).map(|(_, entry)| entry));
+    let verdict = decide(intentions, &caller.service, &asked.target, default);
+    let answer = AuthorizeAnswer { authorized: verdict.is_allowed(), reason: verdict.reason().into() };
+    let mut response = json(&answer, call.pretty());
+    stamp_cache(&mut response, call);
+    Ok(response)
+}
+
+fn show(leaf: &Leaf) -> LeafShown {
+    // The format of certificates: big-endian, without leading zeros.
+    let bytes = leaf.serial.to_be_bytes();
+    let digits = bytes.iter().skip_while(|byte| **byte == 0).map(|byte| format!("{byte:02x}"));
+    LeafShown {
+        serial_number: digits.collect::<Vec<_>>().join(":").into(),
+        cert_pem: leaf.chain.clone(),
+        private_key_pem: leaf.key.reveal().into(),
+        service: leaf.service.clone(),
+        service_uri: leaf.uri.clone(),
+        valid_after: rfc3339(leaf.valid_after),
+        valid_before: rfc3339(leaf.valid_before),
+        create_index: leaf.index,
+        modify_index: leaf.index,
+    }
+}

@@ -1,0 +1,170 @@
+//! `/v1/agent/members`, `join`, `leave` and `force-leave`: cluster membership.
+
+use std::collections::BTreeMap;
+
+use callboard_cluster::identity::VERSION;
+use callboard_cluster::{Member, MemberInfo, MemberRole, MemberStatus};
+use callboard_proto::acl::{Level, Resource};
+use callboard_proto::filter::Document;
+use callboard_proto::filter::shapes::Members;
+use serde_json::{Value, json};
+
+use crate::input::clip;
+use crate::reply::{Failure, Response};
+use crate::request::Call;
+use crate::route::{Route, get, put, ready};
+use crate::route_schema::*;
+use crate::row_filter::filter;
+use crate::{Api, reply};
+
+pub(crate) const ROUTES: &[Route] = &[
+    Route {
+        path: "/v1/agent/members",
+        operations: &[get("List the members of the cluster", |call| ready(members(call)))
+            .with(&[MEMBERS, FILTER])
+            .returns(schema_of::<Vec<BTreeMap<String, Value>>>())],
+    },
+    Route {
+        path: "/v1/agent/join/",
+        operations: &[put("Join the cluster of another node", |call| Box::pin(join(call)))
+            .of("address")
+            .accepts(Body::Empty)
+            .returns(Body::Empty)],
+    },
+    Route {
+        path: "/v1/agent/leave",
+        operations: &[put("Leave the cluster and stop this node", |call| Box::pin(leave(call)))
+            .accepts(Body::Empty)
+            .returns(Body::Empty)],
+    },
+    Route {
+        path: "/v1/agent/force-leave/",
+        operations: &[put("Remove a failed member from the cluster", |call| Box::pin(force_leave(call)))
+            .of("node")
+            .accepts(Body::Empty)
+            .returns(Body::Empty)],
+    },
+];
+
+/// Whether a flag parameter is set and not false.
+fn flag(call: &Call<'_>, name: &str) -> bool {
+    call.params.get(name).is_some_and(|value| value.is_empty() || value == "1" || value == "true")
+}
+
+/// A member as the API shows it.
+fn shown(api: &Api, info: &MemberInfo, status: MemberStatus) -> Value {
+    let mut tags = json!({
+        "dc": info.datacenter, "id": info.node_id, "build": format!("{VERSION}:callboard"),
+        "vsn": "2", "vsn_min": "2", "vsn_max": "3", "segment": "",
+    });
+    let stated = api.cluster.gossip().statement(info.raft_id).unwrap_or_default();
+    for (name, value) in [("release", stated.release), ("cluster", stated.cluster)] {
+        if !value.is_empty() {
+            tags[name] = json!(value);
+        }
+    }
+    match info.role {
+        MemberRole::Client => tags["role"] = json!("node"),
+        MemberRole::Server { bootstrap, expect } => {
+            let is_own = info.raft_id == api.cluster.node_id();
+            let more = [
+                ("role", "consul".to_owned()),
+                ("port", info.rpc.port().to_string()),
+                ("raft_vsn", "3".to_owned()),
+                ("wan_join_port", info.wan_port.to_string()),
+                ("acls", u8::from(api.acl.is_enabled()).to_string()),
+                ("ft_fs", "1".to_owned()),
+                ("ft_si", "1".to_owned()),
+                // Other members do not tell their gRPC ports.
+                ("grpc_port", if is_own { api.identity.grpc_ports.0 } else { -1 }.to_string()),
+                ("grpc_tls_port", if is_own { api.identity.grpc_ports.1 } else { -1 }.to_string()),
+            ];
+            for (name, value) in more {
+                tags[name] = json!(value);
+            }
+            if bootstrap {
+                tags["bootstrap"] = json!("1");
+            }
+            if expect > 0 {
+                tags["expect"] = json!(expect.to_string());
+            }
+        }
+    }
+    json!({
+        "Name": info.name, "Addr": info.gossip.ip().to_string(), "Port": info.gossip.port(), "Tags": tags,
+        "Status": status as u8,
+        "ProtocolMin": 1, "ProtocolMax": 5, "ProtocolCur": 2,
+        "DelegateMin": 2, "DelegateMax": 5, "DelegateCur": 4,
+    })
+}
+
+/// This node as a member.
+pub(crate) fn own(api: &Api) -> Value {
+    let members = api.cluster.members();
+    let info = api.cluster.local_member();
+    let status = members.get(&info.name).map_or(MemberStatus::Alive, |member| member.status);
+    shown(api, info, status)
+}
+
+fn members(call: &Call<'_>) -> Result<Response, Failure> {
+    if let Some(segment) = call.params.filled("segment").filter(|segment| *segment != "_all") {
+        let text = format!("Invalid segment: {:?} - there is only the default network segment", clip(segment));
+        return Err(Failure::BadRequest(text));
+    }
+    let access = call.access()?;
+    let members = call.api.cluster.members();
+    let wan = flag(call, "wan");
+    // In the wide-area pool, a node knows the servers of its own datacenter.
+    let asked: Vec<&Member> = members.iter().filter(|member| !wan || member.info.is_server()).collect();
+    let may = |member: &&&Member| access.may(Resource::Node, member.name.as_str(), Level::Read);
+    let filter = filter::<Document<Members>>(&call.read_options()?)?;
+    let seen: Vec<Value> = asked
+        .iter()
+        .filter(may)
+        .map(|member| {
+            let mut row = shown(call.api, &member.info, member.status);
+            if wan {
+                row["Name"] = json!(format!("{}.{}", member.info.name, member.info.datacenter));
+                row["Port"] = json!(member.info.wan_port);
+            }
+            row
+        })
+        .collect();
+    let left_out = seen.len() < asked.len();
+    let members: Vec<Value> = seen.into_iter().filter(|row| filter.matches(&Document::of(row))).collect();
+    let mut response = reply::json(&members, call.pretty());
+    if left_out {
+        reply::mark_filtered(&mut response);
+    }
+    Ok(response)
+}
+
+async fn join(call: &Call<'_>) -> Result<Response, Failure> {
+    call.permit(Resource::Agent, call.api.identity.node_name.as_str(), Level::Write)?;
+    let address = call.argument("Missing address")?;
+    if flag(call, "wan") {
+        return Err(Failure::Refused("only one datacenter is supported; join without ?wan".to_owned()));
+    }
+    call.api.cluster.gossip().join(address).await.map_err(|error| Failure::Refused(error.to_string()))?;
+    Ok(reply::empty())
+}
+
+/// Responds when the other members know, as Consul does.
+async fn leave(call: &Call<'_>) -> Result<Response, Failure> {
+    call.permit(Resource::Agent, call.api.identity.node_name.as_str(), Level::Write)?;
+    call.api.leave.cancel();
+    call.api.stop.cancelled().await;
+    Ok(reply::empty())
+}
+
+async fn force_leave(call: &Call<'_>) -> Result<Response, Failure> {
+    call.permit(Resource::Operator, "", Level::Write)?;
+    let mut name = call.argument("Missing node name")?;
+    if flag(call, "wan") {
+        // Names in the wide-area pool end with the datacenter.
+        name = name.strip_suffix(&format!(".{}", call.api.datacenter())).unwrap_or(name);
+    }
+    let result = call.api.cluster.force_leave(name, flag(call, "prune")).await;
+    result.map_err(|error| Failure::Refused(error.to_string()))?;
+    Ok(reply::empty())
+}

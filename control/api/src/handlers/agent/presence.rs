@@ -1,0 +1,86 @@
+//! `/v1/agent/presence`: a response that stays open while its process lives. When the client's side ends it, the leader is told.
+//!
+//! It needs no permission: only a heartbeat, which needs one, makes a check depend on it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use callboard_cluster::PresenceId;
+use callboard_cluster::client_connections::CountedApart;
+use http::header::{CONTENT_TYPE, HeaderName, HeaderValue};
+use tracing::debug;
+
+use crate::api::Api;
+use crate::change_stream::{MEDIA_TYPE, SILENCE_MAX};
+use crate::reply::{Failure, Response};
+use crate::request::Call;
+use crate::response_body::{LineStream, ResponseBody};
+use crate::route::{Route, get, ready};
+use crate::route_schema::{Body, Parameter, Value, parameter};
+
+pub(crate) const ROUTES: &[Route] = &[Route {
+    path: "/v1/agent/presence",
+    operations: &[get("Hold a presence, whose end makes TTL checks critical", |call| ready(open(call)))
+        .returns(Body::Media(MEDIA_TYPE))
+        .extension()],
+}];
+
+/// The parameter of a heartbeat that names a presence.
+pub(super) const PRESENCE: &[Parameter] = &[parameter(
+    PARAMETER,
+    "The ID from /v1/agent/presence: the check is critical when that request ends",
+    Value::Text,
+)];
+const PARAMETER: &str = "presence";
+const HEADER: HeaderName = HeaderName::from_static("x-callboard-presence");
+/// How long the leader may take to hear of a loss. Later, the process may not have reached it either.
+const REPORT_MAX: Duration = Duration::from_secs(1);
+
+/// The presence that a heartbeat names.
+pub(super) fn named(call: &Call<'_>) -> Result<Option<PresenceId>, Failure> {
+    let invalid = |_| Failure::BadRequest("Invalid presence: it must be an ID from /v1/agent/presence".to_owned());
+    call.params.filled(PARAMETER).map(|id| id.parse().map(PresenceId).map_err(invalid)).transpose()
+}
+
+fn open(call: &Call<'_>) -> Result<Response, Failure> {
+    call.access()?;
+    if !call.accept_changes {
+        return Err(Failure::BadRequest(format!("The response does not end: send the header Accept: {MEDIA_TYPE}")));
+    }
+    let id = fastrand::u64(..);
+    let presence = Presence { api: call.api.shared()?, id: PresenceId(id) };
+    // The lines keep proxies from closing the connection, and tell the client that this node lives.
+    let lines = futures_util::stream::unfold((presence, Duration::ZERO), move |(presence, pause)| async move {
+        presence.api.stop.run_until_cancelled(tokio::time::sleep(pause)).await?;
+        Some((Bytes::from(format!("{{\"Presence\":\"{id}\"}}\n")), (presence, SILENCE_MAX)))
+    });
+    let mut response = Response::new(ResponseBody::Stream(LineStream(Box::pin(lines))));
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(MEDIA_TYPE));
+    response.headers_mut().insert(HEADER, HeaderValue::from(id));
+    response.extensions_mut().insert(CountedApart);
+    Ok(response)
+}
+
+/// Lives as long as the response.
+struct Presence {
+    api: Arc<Api>,
+    id: PresenceId,
+}
+
+impl Drop for Presence {
+    fn drop(&mut self) {
+        if self.api.stop.is_cancelled() {
+            return;
+        }
+        let (cluster, id) = (self.api.cluster.clone(), self.id);
+        tokio::spawn(async move {
+            let error = match tokio::time::timeout(REPORT_MAX, cluster.presence_lost(id)).await {
+                Ok(Ok(())) => return,
+                Ok(Err(error)) => error.to_string(),
+                Err(elapsed) => elapsed.to_string(),
+            };
+            debug!(error, "could not report a lost presence to the leader; TTLs decide");
+        });
+    }
+}

@@ -1,0 +1,98 @@
+//! `/v1/agent/self`: the settings, statistics and cluster membership of this node.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
+use callboard_cluster::MemberStatus;
+use callboard_cluster::identity::VERSION;
+use callboard_proto::acl::{Level, Resource};
+use callboard_proto::check::CheckOwner;
+use serde_json::{Value, json};
+
+use super::instances::local;
+use super::members;
+use crate::reply::{self, Failure, Response};
+use crate::request::Call;
+use crate::route::{Route, get, ready};
+use crate::route_schema::*;
+
+/// The versions of Envoy that this node's resources are tested with.
+const ENVOY_VERSIONS: [&str; 1] = ["1.40.0"];
+
+pub(crate) const ROUTES: &[Route] = &[Route {
+    path: "/v1/agent/self",
+    operations: &[get("Show the settings, statistics and cluster membership of this node", |call| {
+        ready(agent_self(call))
+    })
+    .returns(schema_of::<BTreeMap<String, BTreeMap<String, serde_json::Value>>>())],
+}];
+
+fn agent_self(call: &Call<'_>) -> Result<Response, Failure> {
+    let api = call.api;
+    let identity = &api.identity;
+    call.permit(Resource::Agent, identity.node_name.as_str(), Level::Read)?;
+    let acl = api.acl.is_enabled();
+    let registry = api.cluster.registry();
+    let status = api.cluster.status();
+    let members = api.cluster.members();
+    let checks: Vec<_> =
+        registry.checks_on(&identity.node_name).filter(|check| check.owner == CheckOwner::Agent).collect();
+    let beaten = checks.iter().filter(|check| &*check.kind == "ttl").count();
+    let services = local(&registry, &identity.node_name).count();
+    let meta: serde_json::Map<String, Value> =
+        identity.node().meta.iter().map(|(key, value)| (key.to_string(), json!(value))).collect();
+    let mut debug = json!({
+        "Datacenter": identity.datacenter, "NodeName": identity.node_name, "BindAddr": identity.bind.to_string(),
+        "AdvertiseAddrLAN": identity.advertise.to_string(), "HTTPPort": identity.http_port, "HTTPSPort": -1,
+        "DNSPort": identity.dns_port, "ServerPort": identity.server_port, "SerfPortLAN": identity.serf_port,
+        "SerfPortWAN": identity.serf_wan_port, "ACLsEnabled": acl, "ACLDefaultPolicy": api.acl.fallback().as_str(),
+        "DNSDomain": identity.domain,
+        "SerfAdvertiseAddrLAN": format!("tcp://{}", SocketAddr::new(identity.advertise, identity.serf_port)),
+    });
+    if let (Value::Object(debug), Value::Object(settings)) = (&mut debug, &**identity.settings.load()) {
+        debug.extend(settings.clone());
+    }
+    debug["Bootstrap"] = json!(identity.bootstrap);
+    let body = json!({
+        "Config": {
+            "Datacenter": identity.datacenter, "PrimaryDatacenter": identity.datacenter, "NodeName": identity.node_name,
+            "NodeID": identity.node_id, "Revision": "", "Server": identity.server, "Version": VERSION, "BuildDate": "",
+        },
+        "DebugConfig": debug,
+        "Coord": api.cluster.gossip().coordinate(),
+        "Member": members::own(api),
+        "Stats": {
+            "agent": {
+                "check_monitors": (checks.len() - beaten).to_string(), "check_ttls": beaten.to_string(),
+                "checks": checks.len().to_string(), "services": services.to_string(),
+            },
+            "build": {"prerelease": "", "revision": "", "version": VERSION, "version_metadata": ""},
+            "consul": {
+                "acl": if acl { "enabled" } else { "disabled" }, "bootstrap": identity.bootstrap.to_string(), "known_datacenters": "1",
+                "leader": api.cluster.is_leader().to_string(), "leader_addr": api.cluster.leader_address(), "server": identity.server.to_string(),
+            },
+            "raft": {
+                "term": status.term.to_string(), "last_log_index": status.last_log.to_string(),
+                "commit_index": status.committed.to_string(), "applied_index": status.applied.to_string(),
+                "last_snapshot_index": status.checkpoint.to_string(), "state": format!("{:?}", status.role),
+                "num_peers": status.voters.len().saturating_sub(1).to_string(),
+            },
+            "runtime": {
+                "arch": std::env::consts::ARCH, "os": std::env::consts::OS,
+                "cpu_count": std::thread::available_parallelism().map_or(1, usize::from).to_string(),
+            },
+            "serf_lan": {
+                "members": members.len().to_string(), "failed": members.count(MemberStatus::Failed).to_string(),
+                "left": members.count(MemberStatus::Left).to_string(),
+                "encrypted": api.cluster.gossip().keyring().is_encrypting().to_string(),
+            },
+            "serf_wan": {"members": "1", "failed": "0", "left": "0"},
+        },
+        "Meta": meta,
+        "xDS": {
+            "SupportedProxies": {"envoy": ENVOY_VERSIONS}, "Port": identity.grpc_ports.0,
+            "Ports": {"Plaintext": identity.grpc_ports.0, "TLS": identity.grpc_ports.1},
+        },
+    });
+    Ok(reply::json(&body, call.pretty()))
+}

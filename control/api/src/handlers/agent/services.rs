@@ -1,0 +1,206 @@
+//! `/v1/agent/service…`: the instances registered on one node.
+//!
+//! The node is this control node, or the one named by `?node=`.
+
+use std::collections::BTreeMap;
+use std::hash::Hasher as _;
+
+use callboard_node::local_state::Written;
+use callboard_proto::acl::{Level, Resource};
+use callboard_proto::api::agent::{AgentService, ServiceRequest};
+use callboard_proto::api::decode::{Unknown, from_slice};
+use callboard_proto::api::query::{ReadOptions, parse_bool};
+use callboard_proto::duration::GoDuration;
+use callboard_proto::instance::STARTED_META;
+use callboard_proto::text::Text;
+use callboard_proto::{CheckId, InstanceId};
+use callboard_registry::{Command, Missing, Prune, Registration, Topic};
+use http::{HeaderName, HeaderValue};
+use serde::Serialize;
+use tokio::time::Instant;
+use tracing::debug;
+
+use super::instances::{local, unknown_instance};
+use super::sidecar;
+use crate::reply::{self, Failure, Response, json};
+use crate::request::{BODY_MAX, Call, Owner};
+use crate::route::{Route, get, put, ready};
+use crate::route_schema::*;
+use crate::row_filter::filter;
+
+pub(crate) const ROUTES: &[Route] = &[
+    Route {
+        path: "/v1/agent/services",
+        operations: &[get("List the instances on a node", |call| ready(services(call)))
+            .with(&[SCOPE, FILTER])
+            .returns(schema_of::<BTreeMap<Text, AgentService>>())],
+    },
+    Route {
+        path: "/v1/agent/service/",
+        operations: &[get("Read an instance; ?hash= waits for a change", |call| Box::pin(service(call)))
+            .of("id")
+            .with(&[SCOPE, HASH])
+            .returns(schema_of::<AgentService>())],
+    },
+    Route {
+        path: "/v1/agent/service/register",
+        operations: &[put("Register an instance on a node", |call| Box::pin(register(call)))
+            .with(&[SCOPE, REPLACE])
+            .accepts(schema_of::<ServiceRequest>())
+            .returns(Body::Empty)],
+    },
+    Route {
+        path: "/v1/agent/service/deregister/",
+        operations: &[put("Deregister an instance from a node", |call| Box::pin(deregister(call)))
+            .of("id")
+            .with(&[SCOPE])
+            .accepts(Body::Empty)
+            .returns(Body::Empty)],
+    },
+];
+
+/// An instance with its locality, which is stored as metadata.
+#[derive(Serialize)]
+pub(super) struct Shown {
+    #[serde(flatten)]
+    service: AgentService,
+    #[serde(rename = "Locality", skip_serializing_if = "Option::is_none")]
+    locality: Option<Locality>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Locality {
+    region: Text,
+    zone: Text,
+}
+
+impl Shown {
+    pub(super) fn of(service: AgentService) -> Self {
+        let place = |key: &str| service.meta.get(key).cloned();
+        let (region, zone) = (place("region"), place("zone"));
+        let locality = (region.is_some() || zone.is_some())
+            .then(|| Locality { region: region.unwrap_or_default(), zone: zone.unwrap_or_default() });
+        Self { service, locality }
+    }
+}
+
+fn services(call: &Call<'_>) -> Result<Response, Failure> {
+    let scope = call.scope()?;
+    let options = ReadOptions::from_params(&call.params)?;
+    let filter = filter::<AgentService>(&options)?;
+    let registry = call.api.local.view();
+    let access = call.access_in(&registry)?;
+    let services: BTreeMap<&InstanceId, Shown> = local(&registry, &scope.node.name)
+        .filter(|instance| access.allows(Resource::Service, instance.service.as_str(), Level::Read))
+        .map(|instance| (&instance.id, AgentService::of(instance, call.api.datacenter())))
+        .filter(|(_, service)| filter.matches(service))
+        .map(|(id, service)| (id, Shown::of(service)))
+        .collect();
+    let mut response = json(&services, call.pretty());
+    if access.left_out() {
+        reply::mark_filtered(&mut response);
+    }
+    Ok(response)
+}
+
+/// Reads an instance. With `?hash=`, waits until its content has another hash.
+async fn service(call: &Call<'_>) -> Result<Response, Failure> {
+    let scope = call.scope()?;
+    let id = call.argument("Missing service ID")?;
+    let wait = match call.params.filled("wait") {
+        None => None,
+        Some(text) => GoDuration::parse(text).map_err(|_| callboard_proto::api::query::QueryError::Wait)?.positive(),
+    };
+    let seen = call.params.filled("hash");
+    let mut subscription = call.api.cluster.hub().subscribe(&[Topic::Services]);
+    let deadline = Instant::now() + call.api.limits.load().wait(wait, fastrand::u64(..));
+    loop {
+        let registry = call.api.local.view();
+        let access = call.access_in(&registry)?;
+        let Some(instance) = local(&registry, &scope.node.name).find(|instance| instance.id.as_str() == id) else {
+            return Err(Failure::NotFound(format!("unknown service ID: {id}")));
+        };
+        access.permit(Resource::Service, instance.service.as_str(), Level::Read)?;
+        // The SDK compares this with its definition, and would register again whenever it saw an operator's weights.
+        let is_of_sdk = instance.meta.get(STARTED_META).is_some();
+        let instance = registry.registration(&scope.node.name, &instance.id).filter(|_| is_of_sdk).unwrap_or(instance);
+        let mut service = AgentService::of(instance, call.api.datacenter());
+        let hash = content_hash(&service);
+        if seen == Some(&hash) {
+            let _waits = call.api.telemetry.waiter();
+            if call.api.wait(deadline, subscription.changed()).await {
+                continue;
+            }
+        }
+        service.content_hash = hash.as_str().into();
+        let mut response = json(&Shown::of(service), call.pretty());
+        if let Ok(hash) = HeaderValue::from_str(&hash) {
+            let name = HeaderName::from_static(callboard_proto::api::meta::CONTENT_HASH);
+            response.headers_mut().insert(name, hash);
+        }
+        return Ok(response);
+    }
+}
+
+fn content_hash(service: &AgentService) -> String {
+    let mut hasher = twox_hash::XxHash3_64::with_seed(0);
+    hasher.write(&reply::encode(service, false));
+    format!("{:016x}", hasher.finish())
+}
+
+async fn register(call: &mut Call<'_>) -> Result<Response, Failure> {
+    let scope = call.scope()?;
+    let body = call.body(BODY_MAX).await?;
+    let mut request: ServiceRequest = from_slice(&body, Unknown::Refuse)?;
+    let along = sidecar::ready(call, &mut request, &scope.node.name).await?;
+    let (instance, checks) = request.validate(&scope.node.name)?;
+    for new in &checks {
+        call.api.checks.allows(&new.check)?;
+    }
+    let replace = call
+        .params
+        .get("replace-existing-checks")
+        .is_some_and(|text| text.is_empty() || parse_bool(text) == Some(true));
+    let beaten: Vec<CheckId> = checks.iter().map(|new| new.check.id.clone()).collect();
+    let (node, owner) = (scope.node.name.clone(), scope.owner);
+    let mut registration = Registration {
+        node: scope.node,
+        node_update: scope.update,
+        instance: Some(instance),
+        checks,
+        checks_replace: replace,
+    };
+    call.permit_own_registration(&mut registration)?;
+    if let Some(instance) = &registration.instance {
+        debug!(node = node.as_str(), instance = instance.id.as_str(), "registering an instance");
+    }
+    if call.write_as(owner, Command::Register(Box::new(registration))).await? == Written::Registry {
+        call.api.checks.registered(&node, beaten).await;
+    }
+    if let Some(along) = along {
+        along.register(call, owner).await?;
+    }
+    Ok(reply::empty())
+}
+
+async fn deregister(call: &Call<'_>) -> Result<Response, Failure> {
+    let scope = call.scope()?;
+    let id = instance_id(call.rest)?;
+    let prune = if scope.owner == Owner::Elsewhere { Prune::EmptyNode } else { Prune::Keep };
+    let (node, owner) = (scope.node.name, scope.owner);
+    call.permit_instance(&node, &id)?;
+    let along = sidecar::of(&call.api.local.view(), &node, &id);
+    let command = Command::DeregisterInstance { node: node.clone(), id, prune, missing: Missing::Refuse };
+    call.write_as(owner, command).await?;
+    if let Some(along) = along {
+        let missing = Missing::Ignore;
+        call.write_as(owner, Command::DeregisterInstance { node, id: along, prune, missing }).await?;
+    }
+    Ok(reply::empty())
+}
+
+/// Parses the id in a path. An id that cannot be registered is reported as unknown.
+fn instance_id(text: &str) -> Result<InstanceId, Failure> {
+    InstanceId::parse(text).map_err(|_| Failure::NotFound(unknown_instance(text)))
+}

@@ -1,0 +1,93 @@
+//! `/v1/changes/topics`: which topics changed, for a client that then reads what it shows.
+
+use bytes::Bytes;
+use callboard_cluster::acl::Access;
+use callboard_node::change_log::{Position, Subjects};
+use callboard_proto::Index;
+use callboard_proto::text::Text;
+use schemars::JsonSchema;
+use serde::Serialize;
+use tokio::time::Instant;
+
+use super::lines::{self, Freshness, GATHER, line};
+use crate::api::Api;
+use crate::read_headers::stamp;
+use crate::reply::{Failure, Response, json};
+use crate::request::Call;
+use crate::route::{Route, get};
+use crate::route_schema::*;
+
+pub(crate) const ROUTES: &[Route] = &[Route {
+    path: "/v1/changes/topics",
+    operations: &[get("Tell which topics changed", |call| Box::pin(topics(call)))
+        .with(&[READ])
+        .returns(schema_of::<ChangedTopics>())
+        .extension()],
+}];
+
+/// Which topics changed.
+#[derive(Serialize, JsonSchema)]
+#[serde(rename_all = "PascalCase")]
+struct ChangedTopics {
+    /// The index of the registry that the changes lead to.
+    index: Index,
+    /// Each topic with the name of what changed; without a name, it stands for all of its kind.
+    #[serde(skip_serializing_if = "Subjects::is_empty")]
+    #[schemars(with = "Vec<Vec<String>>")]
+    topics: Subjects,
+    #[serde(flatten)]
+    freshness: Freshness,
+}
+
+async fn topics(call: &Call<'_>) -> Result<Response, Failure> {
+    let options = call.read_options()?;
+    let index = options.index.filter(|index| *index > Index::ZERO);
+    let access = call.access()?;
+    let (api, log) = (call.api, &call.api.changes);
+    if call.accept_changes {
+        let rights = access.fingerprint().map(Text::from);
+        return lines::open(call, Topics { index, position: None, rights });
+    }
+    let mut changed = log.subscribe();
+    let begun = Instant::now();
+    let deadline = begun + api.limits.load().wait(options.wait, fastrand::u64(..));
+    let mut news = log.since_index(index, &access);
+    if index.is_some() {
+        let _waits = api.telemetry.waiter();
+        while news.subjects.is_empty() && api.wait(deadline, changed.changed()).await {
+            tokio::time::sleep_until(begun + GATHER).await;
+            news = log.since(news.position, &call.access()?);
+        }
+    }
+    let view = api.cluster.query_within(options.consistency, options.max_stale).await?;
+    let freshness = Freshness::of(api).await?;
+    let answer = ChangedTopics { index: news.index, topics: news.subjects, freshness };
+    let mut response = json(&answer, call.pretty());
+    stamp(&mut response, answer.index, &view, &options);
+    Ok(response)
+}
+
+struct Topics {
+    /// The last index that the client knows.
+    index: Option<Index>,
+    /// What it has been told, once it was told anything.
+    position: Option<Position>,
+    /// The permissions that the lines were written for.
+    rights: Option<Text>,
+}
+
+impl lines::News for Topics {
+    fn line(&mut self, api: &Api, access: &Access, freshness: Freshness, silent: bool) -> Option<Bytes> {
+        let mut news = match self.position {
+            Some(position) => api.changes.since(position, access),
+            None => api.changes.since_index(self.index, access),
+        };
+        self.position = Some(news.position);
+        if access.fingerprint() != self.rights.as_deref() {
+            self.rights = access.fingerprint().map(Text::from);
+            news.subjects = Subjects::all();
+        }
+        let is_due = silent || !news.subjects.is_empty();
+        is_due.then(|| line(&ChangedTopics { index: news.index, topics: news.subjects, freshness }))
+    }
+}

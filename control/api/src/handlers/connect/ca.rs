@@ -1,0 +1,168 @@
+//! `/v1/connect/ca…`: root certificates and settings of the certificate authority.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use callboard_cluster::acl::Access;
+use callboard_node::connect::{Error, domain};
+use callboard_proto::Index;
+use callboard_proto::acl::{Level, Resource};
+use callboard_proto::api::connect::{CaConfigurationShown, CaRootShown, CaRoots};
+use callboard_proto::api::query::parse_bool;
+use callboard_proto::text::Text;
+use callboard_registry::{CaRoot, Registry, Topic};
+use http::HeaderValue;
+use http::header::CONTENT_TYPE;
+
+use crate::blocking_query::read;
+use crate::question::{Answer, BlockingQuery, StreamedQuery};
+use crate::reply::{Failure, Response, encode, json};
+use crate::request::{BODY_MAX, Call};
+use crate::route::Route;
+use crate::route_schema::*;
+use crate::timestamp::rfc3339;
+use crate::{reply, route};
+
+pub(crate) const ROUTES: &[Route] = &[
+    Route {
+        path: "/v1/connect/ca/roots",
+        operations: &[route::get("List the root certificates of the service mesh", |call| {
+            Box::pin(roots(call, Shape::AsAsked))
+        })
+        .with(&[READ, PEM])
+        .returns(Body::Several(&[schema_of::<CaRoots>(), Body::Media(PEM_CHAIN)]))],
+    },
+    Route {
+        path: "/v1/connect/ca/configuration",
+        operations: &[
+            route::get("Read the configuration of the certificate authority", |call| Box::pin(configuration(call)))
+                .returns(schema_of::<CaConfigurationShown>()),
+            route::put("Update the configuration of the certificate authority", |call| Box::pin(configure(call)))
+                .accepts(Body::Object(CA_SETTINGS))
+                .returns(Body::Empty),
+        ],
+    },
+];
+
+/// The media type of concatenated certificates.
+const PEM_CHAIN: &str = "application/pem-certificate-chain";
+
+const CA_SETTINGS: &[Member] =
+    &[("Provider", Kind::Text), ("Config", Kind::Object), ("ForceWithoutCrossSigning", Kind::Bool)];
+
+const PEM: &[Parameter] = &[parameter("pem", "Return only the certificates, as PEM", Value::Flag)];
+
+/// The format of the root certificates.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Shape {
+    /// JSON, or PEM with `?pem`.
+    AsAsked,
+    /// JSON.
+    Json,
+}
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Failure {
+        use callboard_node::connect::{SettingsError, SignError};
+        match error {
+            Error::Cluster(error) => Failure::Cluster(error),
+            Error::Settings(SettingsError::Decode(_) | SettingsError::Invalid(_))
+            | Error::Sign(SignError::Own { .. }) => Failure::BadRequest(error.to_string()),
+            Error::Disabled | Error::Busy | Error::TooManyLeaves { .. } | Error::Sign(SignError::Library(_)) => {
+                Failure::Refused(error.to_string())
+            }
+        }
+    }
+}
+
+pub(crate) async fn roots(call: &mut Call<'_>, shape: Shape) -> Result<Response, Failure> {
+    let options = call.read_options()?;
+    call.api.authority.started().await?;
+    let pem = shape == Shape::AsAsked
+        && call.params.get("pem").is_some_and(|asked| asked.is_empty() || parse_bool(asked) == Some(true));
+    read(call, &options, &Roots { pretty: call.pretty(), pem }).await
+}
+
+async fn configuration(call: &mut Call<'_>) -> Result<Response, Failure> {
+    call.read_options()?;
+    call.permit(Resource::Operator, "", Level::Read)?;
+    let registry = call.api.authority.started().await?;
+    let settings = registry.ca_settings();
+    let shown = CaConfigurationShown {
+        provider: "consul".into(),
+        config: serde_json::from_str(&settings.body).unwrap_or_default(),
+        state: None,
+        force_without_cross_signing: settings.force_without_cross_signing,
+        create_index: settings.created,
+        modify_index: settings.modified,
+    };
+    Ok(json(&shown, call.pretty()))
+}
+
+async fn configure(call: &mut Call<'_>) -> Result<Response, Failure> {
+    call.check_datacenter(call.params.get("dc").unwrap_or(""))?;
+    call.permit(Resource::Operator, "", Level::Write)?;
+    let body = call.body(BODY_MAX).await?;
+    call.api.authority.configure(&body).await?;
+    Ok(reply::empty())
+}
+
+fn show(root: &CaRoot, trust_domain: &Text) -> CaRootShown {
+    CaRootShown {
+        id: root.id.clone(),
+        name: root.name.clone(),
+        serial_number: root.serial,
+        signing_key_id: root.signing_key_id.clone(),
+        external_trust_domain: trust_domain.clone(),
+        not_before: rfc3339(root.not_before),
+        not_after: rfc3339(root.not_after),
+        root_cert: root.certificate.clone(),
+        intermediate_certs: (!root.cross_signed.is_empty()).then(|| root.cross_signed.clone()),
+        active: root.active,
+        private_key_type: root.key_type.clone(),
+        private_key_bits: root.key_bits,
+        create_index: root.created,
+        modify_index: root.modified,
+    }
+}
+
+/// All root certificates.
+#[derive(Clone)]
+struct Roots {
+    pretty: bool,
+    pem: bool,
+}
+
+impl BlockingQuery for Roots {
+    fn topics(&self) -> Vec<Topic> {
+        vec![Topic::CaRoots]
+    }
+
+    fn index(&self, registry: &Registry) -> Index {
+        registry.ca_index()
+    }
+
+    fn is_cacheable(&self) -> bool {
+        true
+    }
+
+    fn for_stream(&self) -> Option<StreamedQuery> {
+        Some(Arc::new(self.clone()))
+    }
+
+    fn answer(&self, registry: &Registry, _access: &Access) -> Answer {
+        if self.pem {
+            let all: String = registry.ca_roots().map(|root| &*root.certificate).collect();
+            let mut response = reply::json_bytes(Bytes::from(all));
+            let kind = HeaderValue::from_static(PEM_CHAIN);
+            response.headers_mut().insert(CONTENT_TYPE, kind);
+            return Answer::Ready(Box::new(response));
+        }
+        let shown = CaRoots {
+            active_root_id: registry.ca_active().map(|root| root.id.clone()).unwrap_or_default(),
+            trust_domain: domain(registry.trust_domain()).into(),
+            roots: registry.ca_roots().map(|root| show(root, registry.trust_domain())).collect(),
+        };
+        Answer::Json(encode(&shown, self.pretty))
+    }
+}

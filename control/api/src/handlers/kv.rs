@@ -1,0 +1,275 @@
+//! `/v1/kv/…`: the key-value store.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use callboard_cluster::acl::{Access, Denial};
+use callboard_proto::Index;
+use callboard_proto::acl::{Level, Resource};
+use callboard_proto::api::kv::KvShown;
+use callboard_proto::kv::KEY_MAX;
+use callboard_proto::text::Text;
+use callboard_registry::{Command, KvCondition, Outcome, Registry, Topic};
+use http::HeaderValue;
+use http::header::{CONTENT_SECURITY_POLICY, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
+
+use crate::blocking_query::read;
+use crate::input::{clip, index};
+use crate::question::{Answer, BlockingQuery, SeeRow, StreamedQuery};
+use crate::repeated_read;
+use crate::reply::{Failure, Response, encode, json};
+use crate::request::Call;
+use crate::response_body::ResponseBody;
+use crate::route::{self, Route};
+use crate::route_schema::*;
+
+pub(crate) const ROUTES: &[Route] = &[Route {
+    path: "/v1/kv/",
+    operations: &[
+        route::get("Read a key, or all keys with a prefix", |call| Box::pin(get(call)))
+            .of("key")
+            .with(&[READ, KEYS])
+            .returns(one_of::<Vec<KvShown>, Vec<Text>>()),
+        route::put("Write a key, optionally with a condition or a lock", |call| Box::pin(put(call)))
+            .of("key")
+            .with(&[CAS, LOCK])
+            .accepts(Body::Bytes)
+            .returns(schema_of::<bool>()),
+        route::delete("Delete a key, or all keys with a prefix", |call| Box::pin(delete(call)))
+            .of("key")
+            .with(&[CAS, RECURSE])
+            .returns(schema_of::<bool>()),
+    ],
+}];
+
+/// Rejects a key that is too long.
+fn bounded(call: &Call<'_>) -> Result<(), Failure> {
+    let length = call.rest.len();
+    if length > KEY_MAX {
+        let text = format!("Invalid key: it is {length} bytes long; at most {KEY_MAX} are accepted");
+        return Err(Failure::BadRequest(text));
+    }
+    Ok(())
+}
+
+async fn get(call: &Call<'_>) -> Result<Response, Failure> {
+    bounded(call)?;
+    let options = call.read_options()?;
+    let pretty = call.pretty();
+    let show = if call.params.has("keys") {
+        let separator = call.params.filled("separator").or_else(|| call.params.filled("seperator")).unwrap_or("");
+        Some(Show::Keys { separator: separator.into() })
+    } else {
+        call.params.has("recurse").then_some(Show::Entries)
+    };
+    if let Some(show) = show {
+        return read(call, &options, &Tree { prefix: call.rest.into(), show, pretty }).await;
+    }
+    let key = call.argument("Missing key name").map(Text::from)?;
+    repeated_read::read(call, &options, &One { key, raw: call.params.has("raw"), pretty }).await
+}
+
+/// One key.
+#[derive(Clone)]
+struct One {
+    key: Text,
+    raw: bool,
+    pretty: bool,
+}
+
+impl BlockingQuery for One {
+    fn topics(&self) -> Vec<Topic> {
+        vec![Topic::Key(self.key.clone())]
+    }
+
+    fn index(&self, registry: &Registry) -> Index {
+        registry.kv_get(&self.key).map_or_else(|| registry.kv_index(), |entry| entry.modified)
+    }
+
+    fn is_absent(&self, registry: &Registry) -> bool {
+        registry.kv_get(&self.key).is_none()
+    }
+
+    fn key(&self) -> Option<String> {
+        (!self.raw).then(|| [if self.pretty { "key-pretty\n" } else { "key\n" }, &*self.key].concat())
+    }
+
+    fn permit(&self, access: &Access) -> Result<(), Denial> {
+        access.permit(Resource::Key, &self.key, Level::Read)
+    }
+
+    fn for_stream(&self) -> Option<StreamedQuery> {
+        // A raw value is no JSON.
+        if self.raw { None } else { Some(Arc::new(self.clone())) }
+    }
+
+    fn answer(&self, registry: &Registry, _access: &Access) -> Answer {
+        let Some(entry) = registry.kv_get(&self.key) else { return Answer::Absent };
+        if !self.raw {
+            return Answer::Json(encode(&[KvShown::of(entry)], self.pretty));
+        }
+        let mut response = Response::new(ResponseBody::Whole(entry.value.to_vec().into()));
+        let headers = response.headers_mut();
+        headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/plain"));
+        headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+        headers.insert(CONTENT_SECURITY_POLICY, HeaderValue::from_static("sandbox"));
+        Answer::Ready(Box::new(response))
+    }
+}
+
+/// All keys with a prefix.
+#[derive(Clone)]
+struct Tree {
+    prefix: Text,
+    show: Show,
+    pretty: bool,
+}
+
+/// What the answer contains.
+#[derive(Clone)]
+enum Show {
+    /// Keys with their values.
+    Entries,
+    /// Only keys, truncated at a separator if there is one.
+    Keys { separator: Text },
+}
+
+impl BlockingQuery for Tree {
+    fn topics(&self) -> Vec<Topic> {
+        vec![Topic::KeyPrefix(self.prefix.clone())]
+    }
+
+    /// As in Consul, a wait for a prefix without keys ends with a change below the part of it that other keys share.
+    /// Applications rely on it: they wait for a folder that does not exist, beside one that does.
+    fn wait_topics(&self, registry: &Registry) -> Vec<Topic> {
+        vec![Topic::KeyPrefix(registry.kv_shared_prefix(&self.prefix).into())]
+    }
+
+    fn index(&self, registry: &Registry) -> Index {
+        registry.kv_index_under(&self.prefix)
+    }
+
+    fn permit(&self, access: &Access) -> Result<(), Denial> {
+        match access.needs_key_list() {
+            true => access.permit(Resource::Key, &self.prefix, Level::List),
+            false => Ok(()),
+        }
+    }
+
+    fn for_stream(&self) -> Option<StreamedQuery> {
+        Some(Arc::new(self.clone()))
+    }
+
+    fn rows(&self, registry: &Registry, access: &Access, see: &mut SeeRow<'_>) -> bool {
+        let Show::Entries = &self.show else { return false };
+        for entry in
+            registry.kv_under(&self.prefix).filter(|entry| access.allows(Resource::Key, &entry.key, Level::Read))
+        {
+            see(&[&entry.key], entry.modified.0, &|| Some(encode(&KvShown::of(entry), false)));
+        }
+        true
+    }
+
+    fn answer(&self, registry: &Registry, access: &Access) -> Answer {
+        let mut entries = registry
+            .kv_under(&self.prefix)
+            .filter(|entry| access.allows(Resource::Key, &entry.key, Level::Read))
+            .peekable();
+        let nothing = entries.peek().is_none();
+        let body = match &self.show {
+            // As in Consul, only the list of all keys may be empty; otherwise the response is 404.
+            Show::Keys { .. } if self.prefix.is_empty() && nothing => encode::<[&str]>(&[], self.pretty),
+            _ if nothing => return Answer::Absent,
+            Show::Entries => encode(&entries.map(|entry| KvShown::of(entry)).collect::<Vec<_>>(), self.pretty),
+            Show::Keys { separator } if separator.is_empty() => {
+                encode(&entries.map(|entry| &*entry.key).collect::<Vec<_>>(), self.pretty)
+            }
+            Show::Keys { separator } => {
+                let cut = entries.map(|entry| cut(&entry.key, self.prefix.len(), separator));
+                encode(&cut.collect::<BTreeSet<_>>(), self.pretty)
+            }
+        };
+        Answer::Json(body)
+    }
+}
+
+/// A key up to and including the first separator after the prefix.
+fn cut<'a>(key: &'a str, prefix: usize, separator: &str) -> &'a str {
+    match key[prefix..].find(separator) {
+        Some(place) => &key[..prefix + place + separator.len()],
+        None => key,
+    }
+}
+
+/// Rejects a request with more than one of these parameters.
+fn exclusive(call: &Call<'_>, names: &[&str]) -> Result<(), Failure> {
+    if names.iter().filter(|name| call.params.has(name)).count() > 1 {
+        // Sorted by name, as Go prints a query.
+        let mut pairs: Vec<&str> = call.query.split('&').collect();
+        pairs.sort_unstable();
+        return Err(Failure::BadRequest(format!("Conflicting flags: {}\n", pairs.join("&"))));
+    }
+    Ok(())
+}
+
+async fn put(call: &mut Call<'_>) -> Result<Response, Failure> {
+    bounded(call)?;
+    call.check_datacenter(call.params.get("dc").unwrap_or(""))?;
+    exclusive(call, &["cas", "acquire", "release"])?;
+    let key: Text = call.argument("Missing key name")?.into();
+    call.permit(Resource::Key, &key, Level::Write)?;
+    let flags = match call.params.filled("flags") {
+        None => 0,
+        Some(text) => index("flags", text)?.0,
+    };
+    let value_max = call.api.limits.load().kv_value_max;
+    let session = |text: &str| Text::from(clip(text).to_ascii_lowercase());
+    let condition = if let Some(text) = call.params.get("cas") {
+        KvCondition::Cas(index("cas", text)?)
+    } else if let Some(text) = call.params.get("acquire") {
+        let session = session(text);
+        let value = call.body(value_max).await?;
+        // Boxed, so that other writes have a small state.
+        let held = Box::pin(call.api.cluster.acquire(key, value[..].into(), flags, session)).await?;
+        return Ok(json(&held, call.pretty()));
+    } else if let Some(text) = call.params.get("release") {
+        KvCondition::Release(session(text))
+    } else {
+        KvCondition::Always
+    };
+    let value = call.body(value_max).await?[..].into();
+    let command = Command::KvSet { key, value, flags, condition };
+    Ok(applied(call, call.api.cluster.propose(command).await?))
+}
+
+async fn delete(call: &Call<'_>) -> Result<Response, Failure> {
+    bounded(call)?;
+    call.check_datacenter(call.params.get("dc").unwrap_or(""))?;
+    exclusive(call, &["recurse", "cas"])?;
+    let command = if call.params.has("recurse") {
+        call.access()?.permit_all_under(Resource::Key, call.rest, Level::Write)?;
+        Command::KvDeletePrefix { prefix: call.rest.into() }
+    } else {
+        let key: Text = call.argument("Missing key name")?.into();
+        call.permit(Resource::Key, &key, Level::Write)?;
+        let cas = call.params.get("cas").map(|text| index("cas", text)).transpose()?;
+        Command::KvDelete { key, cas }
+    };
+    Ok(applied(call, call.api.cluster.propose(command).await?))
+}
+
+fn applied(call: &Call<'_>, outcome: Outcome) -> Response {
+    json(&!matches!(outcome, Outcome::ConditionMet(false)), call.pretty())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_are_cut_after_the_prefix() {
+        assert_eq!(cut("base/base/foo", 5, "/"), "base/base/");
+        assert_eq!(cut("base/foo", 5, "/"), "base/foo");
+        assert_eq!(cut("a--b--c", 0, "--"), "a--");
+    }
+}

@@ -1,0 +1,88 @@
+//! `/v1/operator/keyring`: the gossip encryption keys.
+
+use std::collections::BTreeMap;
+
+use callboard_cluster::{KeyOperation, KeyReport};
+use callboard_proto::acl::{Level, Resource};
+use callboard_proto::api::decode::{Unknown, from_slice};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use crate::reply::{self, Failure, Response};
+use crate::request::{BODY_MAX, Call};
+use crate::route::{Route, delete, get, post, put};
+use crate::route_schema::*;
+
+pub(crate) const ROUTES: &[Route] = &[Route {
+    path: "/v1/operator/keyring",
+    operations: &[
+        get("List the gossip keys and how many members have each", |call| Box::pin(list_keys(call)))
+            .with(&[KEYRING])
+            .returns(schema_of::<Vec<BTreeMap<String, Value>>>()),
+        post("Install a key", |call| Box::pin(change_key(call, KeyOperation::Install)))
+            .with(&[KEYRING])
+            .accepts(Body::Object(KEY))
+            .returns(Body::Empty),
+        put("Use an installed key for encryption", |call| Box::pin(change_key(call, KeyOperation::Use)))
+            .with(&[KEYRING])
+            .accepts(Body::Object(KEY))
+            .returns(Body::Empty),
+        delete("Remove a key", |call| Box::pin(change_key(call, KeyOperation::Remove)))
+            .with(&[KEYRING])
+            .accepts(Body::Object(KEY))
+            .returns(Body::Empty),
+    ],
+}];
+
+const KEY: &[Member] = &[("Key", Kind::Text)];
+
+/// The body of a request that changes keys.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct KeyBody {
+    #[serde(default)]
+    key: String,
+}
+
+/// Rejects an invalid relay factor. Valid values have no effect, because responses are never relayed.
+fn check_relay(call: &Call<'_>) -> Result<(), Failure> {
+    let Some(text) = call.params.filled("relay-factor") else { return Ok(()) };
+    match text.parse::<u8>() {
+        Ok(0..=5) => Ok(()),
+        Ok(_) => Err(Failure::BadRequest("Relay factor must be in range [0, 5]".to_owned())),
+        Err(_) => Err(Failure::BadRequest(format!("Error parsing relay factor: {text:?} is not a number"))),
+    }
+}
+
+async fn list_keys(call: &Call<'_>) -> Result<Response, Failure> {
+    call.permit(Resource::Keyring, "", Level::Read)?;
+    check_relay(call)?;
+    let only_here = call.params.get("local-only").is_some_and(|value| value.is_empty() || value == "true");
+    let report = call.api.cluster.gossip().keys(KeyOperation::List, "", only_here).await;
+    if report.keys.is_empty() {
+        let reason = report.failures.into_values().next().unwrap_or_default();
+        return Err(Failure::Refused(format!("1/1 nodes reported failure: {reason}")));
+    }
+    let pool = |report: &KeyReport, wan: bool| {
+        json!({
+            "WAN": wan, "Datacenter": call.api.datacenter(), "Segment": "", "Messages": report.failures,
+            "Keys": report.keys, "PrimaryKeys": report.primary, "NumNodes": report.members,
+        })
+    };
+    let servers = report.servers.as_deref().map(|servers| pool(servers, true));
+    let pools: Vec<Value> = servers.into_iter().chain([pool(&report, false)]).collect();
+    Ok(reply::json(&pools, call.pretty()))
+}
+
+async fn change_key(call: &mut Call<'_>, operation: KeyOperation) -> Result<Response, Failure> {
+    call.permit(Resource::Keyring, "", Level::Write)?;
+    check_relay(call)?;
+    let body = call.body(BODY_MAX).await?;
+    let request: KeyBody = from_slice(&body, Unknown::Ignore)?;
+    let report = call.api.cluster.gossip().keys(operation, &request.key, false).await;
+    if let Some((member, reason)) = report.failures.iter().next() {
+        let (failed, members) = (report.failures.len(), report.members);
+        return Err(Failure::Refused(format!("{failed}/{members} nodes reported failure: {member}: {reason}")));
+    }
+    Ok(reply::empty())
+}

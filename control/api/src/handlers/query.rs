@@ -1,0 +1,275 @@
+//! `/v1/query…`: prepared queries.
+
+use std::sync::Arc;
+
+use callboard_cluster::View;
+use callboard_cluster::acl::{Access, Secret};
+use callboard_node::catalog::service_entry;
+use callboard_proto::Index;
+use callboard_proto::acl::{Level, Resource};
+use callboard_proto::api::decode::{Unknown, from_slice};
+use callboard_proto::api::prepared::{QueryCreated, QueryExplained, QueryResult, QueryShown, ReadMeta};
+use callboard_proto::api::query::ReadOptions;
+use callboard_proto::prepared::{DEFINITION_MAX, QueryDefinition, uuid_form};
+use callboard_proto::text::Text;
+use callboard_registry::prepared_query::{Asker, failovers, matching_instances, sort_near};
+use callboard_registry::{Command, QueryBody, QueryCommand, QueryRow, Registry, Resolved, Topic};
+use http::{HeaderValue, Method, StatusCode};
+
+use crate::blocking_query::read;
+use crate::question::{Answer, BlockingQuery, StreamedQuery};
+use crate::read_headers::{stamp, stamp_cache};
+use crate::reply::{self, Failure, Response, encode, json};
+use crate::request::Call;
+use crate::route::{Route, delete, get, post, put};
+use crate::route_schema::*;
+
+pub(crate) const ROUTES: &[Route] = &[
+    Route {
+        path: "/v1/query",
+        operations: &[
+            get("List prepared queries", |call| Box::pin(list(call)))
+                .with(&[READ])
+                .returns(schema_of::<Vec<QueryShown>>()),
+            post("Create a prepared query", |call| Box::pin(create(call)))
+                .accepts(schema_of::<QueryDefinition>())
+                .returns(schema_of::<QueryCreated>()),
+        ],
+    },
+    Route {
+        path: "/v1/query/",
+        operations: &[
+            get(
+                "Read a prepared query by id; with /execute or /explain at the end, run or explain it by id or name",
+                |call| Box::pin(one(call)),
+            )
+            .of("query")
+            .with(&[READ, RUN])
+            .returns(Body::Json(|generator| {
+                let all = [
+                    generator.subschema_for::<Vec<QueryShown>>(),
+                    generator.subschema_for::<QueryResult>(),
+                    generator.subschema_for::<QueryExplained>(),
+                ];
+                schemars::json_schema!({"anyOf": all})
+            })),
+            put("Replace a prepared query", |call| Box::pin(update(call)))
+                .of("query")
+                .accepts(schema_of::<QueryDefinition>())
+                .returns(Body::Empty),
+            delete("Delete a prepared query", |call| Box::pin(remove(call))).of("query").returns(Body::Empty),
+        ],
+    },
+];
+
+const NOT_FOUND: &str = "Query not found";
+
+/// Parses the definition in the body.
+async fn definition(call: &mut Call<'_>) -> Result<QueryDefinition, Failure> {
+    call.check_datacenter(call.params.get("dc").unwrap_or(""))?;
+    let body = call.body(DEFINITION_MAX).await?;
+    let mut definition: QueryDefinition = from_slice(&body, Unknown::Ignore)?;
+    definition.session = definition.session.to_ascii_lowercase();
+    Ok(definition)
+}
+
+/// Checks the permission for a query's name. A query without a name can be changed by any caller that knows its id.
+fn permit(call: &Call<'_>, definition: &QueryDefinition) -> Result<(), Failure> {
+    match definition.name.is_empty() && !definition.is_template() {
+        true => Ok(()),
+        false => call.permit(Resource::Query, &definition.name, Level::Write),
+    }
+}
+
+fn body(definition: &QueryDefinition) -> QueryBody {
+    QueryBody(String::from_utf8_lossy(&encode(definition, false)).as_ref().into())
+}
+
+async fn create(call: &mut Call<'_>) -> Result<Response, Failure> {
+    let mut definition = definition(call).await?;
+    if !definition.id.is_empty() {
+        return Err(Failure::BadRequest("ID must be empty when creating a new prepared query".to_owned()));
+    }
+    definition.id = uuid::Uuid::new_v4().to_string();
+    definition.validate().map_err(|error| Failure::Refused(error.0))?;
+    permit(call, &definition)?;
+    call.api.cluster.propose(Command::Query(QueryCommand::Create(body(&definition)))).await?;
+    Ok(json(&QueryCreated { id: definition.id }, call.pretty()))
+}
+
+/// The id in the path, if the query exists and the caller may change it.
+fn writable_id(call: &Call<'_>) -> Result<String, Failure> {
+    if verb(call.rest).1.is_some() {
+        let method = Method::PUT;
+        return Err(Failure::Method { method, allowed: HeaderValue::from_static("OPTIONS,GET") });
+    }
+    let not_found = || Failure::NotFound(NOT_FOUND.to_owned());
+    let id = uuid_form(call.argument(NOT_FOUND)?).ok_or_else(not_found)?;
+    let registry = call.api.cluster.registry();
+    permit(call, &registry.query(&id).ok_or_else(not_found)?.definition)?;
+    Ok(id)
+}
+
+async fn update(call: &mut Call<'_>) -> Result<Response, Failure> {
+    let id = writable_id(call)?;
+    let mut definition = definition(call).await?;
+    definition.id = id;
+    definition.validate().map_err(|error| Failure::Refused(error.0))?;
+    permit(call, &definition)?;
+    call.api.cluster.propose(Command::Query(QueryCommand::Update(body(&definition)))).await?;
+    Ok(reply::empty())
+}
+
+async fn remove(call: &Call<'_>) -> Result<Response, Failure> {
+    call.check_datacenter(call.params.get("dc").unwrap_or(""))?;
+    let id = writable_id(call)?;
+    call.api.cluster.propose(Command::Query(QueryCommand::Delete(id.into()))).await?;
+    Ok(reply::empty())
+}
+
+/// The definitions of queries.
+#[derive(Clone)]
+struct Queries {
+    /// One query, or `None` for all.
+    id: Option<Text>,
+    pretty: bool,
+}
+
+/// A query as the caller may see it. A query without a name is not listed; it is found only by its id.
+fn show(row: &QueryRow, access: &Access, by_id: bool) -> Option<QueryShown> {
+    let definition = &row.definition;
+    let manages = access.may(Resource::Acl, "", Level::Write);
+    let nameless = definition.name.is_empty() && !definition.is_template();
+    let visible =
+        if nameless { by_id || manages } else { access.allows(Resource::Query, &definition.name, Level::Read) };
+    visible.then(|| QueryShown::of(definition, row.created, row.modified, manages))
+}
+
+impl BlockingQuery for Queries {
+    fn topics(&self) -> Vec<Topic> {
+        vec![Topic::Queries]
+    }
+
+    fn index(&self, registry: &Registry) -> Index {
+        registry.queries_index()
+    }
+
+    fn is_absent(&self, registry: &Registry) -> bool {
+        self.id.as_ref().is_some_and(|id| registry.query(id).is_none())
+    }
+
+    fn for_stream(&self) -> Option<StreamedQuery> {
+        Some(Arc::new(self.clone()))
+    }
+
+    fn answer(&self, registry: &Registry, access: &Access) -> Answer {
+        let shown: Vec<QueryShown> = match &self.id {
+            None => registry.queries().filter_map(|row| show(row, access, false)).collect(),
+            Some(id) => registry.query(id).and_then(|row| show(row, access, true)).into_iter().collect(),
+        };
+        match shown.is_empty() && self.id.is_some() {
+            true => Answer::Ready(Box::new(reply::text(StatusCode::NOT_FOUND, NOT_FOUND))),
+            false => Answer::Json(encode(&shown, self.pretty)),
+        }
+    }
+}
+
+async fn list(call: &Call<'_>) -> Result<Response, Failure> {
+    read(call, &call.read_options()?, &Queries { id: None, pretty: call.pretty() }).await
+}
+
+/// Splits the path into a query and an optional verb.
+fn verb(rest: &str) -> (&str, Option<&str>) {
+    match rest.rsplit_once('/') {
+        Some((query, verb @ ("execute" | "explain"))) => (query, Some(verb)),
+        _ => (rest, None),
+    }
+}
+
+async fn one(call: &Call<'_>) -> Result<Response, Failure> {
+    let options = call.read_options()?;
+    match verb(call.rest) {
+        (query, Some("execute")) => execute(call, &options, query).await,
+        (query, Some(_)) => explain(call, &options, query).await,
+        (id, None) => {
+            let id = uuid_form(id).ok_or_else(|| Failure::NotFound(NOT_FOUND.to_owned()))?;
+            read(call, &options, &Queries { id: Some(id.into()), pretty: call.pretty() }).await
+        }
+    }
+}
+
+fn resolve<'a>(view: &'a View, query: &str) -> Result<Resolved<'a>, Failure> {
+    let found = view.registry.resolve_query(query).map_err(|error| Failure::Refused(error.0))?;
+    found.ok_or_else(|| Failure::NotFound(NOT_FOUND.to_owned()))
+}
+
+fn meta(view: &View, options: &ReadOptions) -> ReadMeta {
+    ReadMeta {
+        index: 1,
+        last_contact: view.last_contact.as_millis() as u64,
+        known_leader: view.known_leader,
+        consistency_level: options.consistency.as_str().into(),
+        not_modified: false,
+        backend: 0,
+    }
+}
+
+async fn execute(call: &Call<'_>, options: &ReadOptions, query: &str) -> Result<Response, Failure> {
+    let limit: usize = match call.params.filled("limit") {
+        None => 0,
+        Some(text) => text.parse().map_err(|_| Failure::BadRequest(format!("Invalid limit {text:?}: not a number")))?,
+    };
+    let view = call.api.cluster.query(options.consistency).await?;
+    let query = resolve(&view, query)?.query;
+    let mut wanted = query.service.clone();
+    wanted.connect |= call.params.has("connect");
+    let access = match query.token.0.as_str() {
+        "" => call.access_in(&view.registry)?,
+        token => call.api.acl.access(&view.registry, Some(&Secret::new(token)))?,
+    };
+    let mut found = matching_instances(&view.registry, &wanted);
+    found.retain(|fit| {
+        access.allows(Resource::Node, fit.node.name.as_str(), Level::Read)
+            && access.allows(Resource::Service, fit.instance.service.as_str(), Level::Read)
+    });
+    fastrand::shuffle(&mut found);
+    let asker = Asker { agent: Some(call.asked_node()), address: call.from };
+    let near = options.near.as_deref().unwrap_or(&wanted.near);
+    if let Some(near) = asker.near(&view.registry, near) {
+        sort_near(&view.registry, &near, &mut found, |fit| &fit.node.name);
+    }
+    if limit > 0 {
+        found.truncate(limit);
+    }
+    let datacenter = call.api.datacenter();
+    let result = QueryResult {
+        failovers: if found.is_empty() { failovers(&wanted, datacenter) } else { 0 },
+        nodes: found.iter().map(|fit| service_entry(&view.registry, fit.node, fit.instance, datacenter)).collect(),
+        service: wanted.service,
+        dns: query.dns.clone(),
+        datacenter: datacenter.clone(),
+        meta: meta(&view, options),
+    };
+    let mut response = json(&result, call.pretty());
+    stamp(&mut response, Index(1), &view, options);
+    if options.cached {
+        stamp_cache(&mut response, call);
+    }
+    if access.left_out() {
+        reply::mark_filtered(&mut response);
+    }
+    Ok(response)
+}
+
+async fn explain(call: &Call<'_>, options: &ReadOptions, query: &str) -> Result<Response, Failure> {
+    let view = call.api.cluster.query(options.consistency).await?;
+    let found = resolve(&view, query)?;
+    let access = call.access_in(&view.registry)?;
+    let by_id = uuid_form(query).is_some();
+    let shown = show(found.row, &access, by_id).ok_or_else(|| Failure::NotFound(NOT_FOUND.to_owned()))?;
+    let rendered = QueryDefinition { token: shown.definition.token.clone(), ..(*found.query).clone() };
+    let query = QueryShown { definition: rendered, ..shown };
+    let mut response = json(&QueryExplained { query, meta: meta(&view, options) }, call.pretty());
+    stamp(&mut response, Index(1), &view, options);
+    Ok(response)
+}

@@ -1,0 +1,110 @@
+//! `/v1/resolve/…`: whom a client would call, and why not the others, as the command `resolve` tells it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use callboard::route::{CallView, Rules, compile};
+use callboard_cluster::acl::Access;
+use callboard_node::catalog::explain::{Caller, Explanation, Facts, RULE_KINDS, explain, routes};
+use callboard_node::catalog::service_entry;
+use callboard_proto::ServiceName;
+use callboard_proto::acl::{Level, Resource};
+use callboard_proto::api::health::ServiceEntry;
+use callboard_proto::config_entry::ConfigEntry;
+use callboard_registry::Registry;
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Uri};
+
+use crate::input::clip;
+use crate::reply::{Failure, Response, json, mark_filtered};
+use crate::request::Call;
+use crate::route::{Route, get};
+use crate::route_schema::*;
+use crate::row_filter::{can_read_instance, service_name};
+
+const CALL: &[Parameter] = &[
+    parameter("path", "The path of the call with its query; default /", Value::Text),
+    parameter("method", "The method of the call; default GET", Value::Text),
+    parameter("header", "A header of the call, as NAME: VALUE", Value::Texts),
+    parameter("zone", "The zone of the client", Value::Text),
+    parameter("key", "The key by which the client chooses the instance, if its policy does", Value::Text),
+    parameter("without", "Leave out the instances with this ID, as if they were deregistered", Value::Texts),
+];
+
+pub(crate) const ROUTES: &[Route] = &[Route {
+    path: "/v1/resolve/",
+    operations: &[get("Show which instances a client would call, and why", |call| Box::pin(resolve(call)))
+        .of("service")
+        .with(&[MODES, CALL])
+        .returns(schema_of::<Explanation>())
+        .extension()],
+}];
+
+async fn resolve(call: &Call<'_>) -> Result<Response, Failure> {
+    let options = call.read_options()?;
+    let service = service_name(call.argument("Missing service name")?)?;
+    let text = |name: &str| call.params.filled(name);
+    let path = text("path").unwrap_or("/");
+    let uri: Option<Uri> = path.starts_with('/').then(|| path.parse().ok()).flatten();
+    let uri = uri.ok_or_else(|| Failure::BadRequest(format!("Invalid path {:?}: it begins with /", clip(path))))?;
+    let method = text("method").unwrap_or("GET");
+    let method = Method::from_bytes(method.as_bytes())
+        .map_err(|_| Failure::BadRequest(format!("Invalid method {:?}", clip(method))))?;
+    let headers = headers(call.params.all("header"))?;
+    let view = call.api.cluster.query_within(options.consistency, options.max_stale).await?;
+    let access = call.access_in(&view.registry)?;
+    access.permit(Resource::Service, service.as_str(), Level::Read)?;
+    let facts = gather(call, &view.registry, &access, &service)?;
+    let is_unknown = facts.rules.is_none() && facts.instances.values().all(Vec::is_empty);
+    if is_unknown && !access.left_out() && view.registry.service(&service).next().is_none() {
+        return Err(Failure::NotFound(format!("there is no service {:?}", service.as_str())));
+    }
+    let call_view = CallView { method: &method, uri: &uri, headers: &headers, source: None };
+    let caller = Caller { call: call_view, zone: text("zone"), key: text("key") };
+    let explanation = explain(facts, service.as_str(), &caller).map_err(|error| Failure::Refused(error.to_string()))?;
+    let mut response = json(&explanation, call.pretty());
+    if access.left_out() {
+        mark_filtered(&mut response);
+    }
+    Ok(response)
+}
+
+fn headers<'a>(lines: impl Iterator<Item = &'a str>) -> Result<HeaderMap, Failure> {
+    let mut headers = HeaderMap::new();
+    for line in lines.filter(|line| !line.is_empty()) {
+        let pair = line.split_once(':').and_then(|(name, value)| {
+            let name = HeaderName::from_bytes(name.trim().as_bytes()).ok()?;
+            Some((name, HeaderValue::from_str(value.trim()).ok()?))
+        });
+        let wrong = || Failure::BadRequest(format!("Invalid header {:?}; accepted: NAME: VALUE", clip(line)));
+        let (name, value) = pair.ok_or_else(wrong)?;
+        headers.append(name, value);
+    }
+    Ok(headers)
+}
+
+/// Reads the rules and the instances, as far as the caller may.
+fn gather(call: &Call<'_>, registry: &Registry, access: &Access, service: &ServiceName) -> Result<Facts, Failure> {
+    let is_readable = |entry: &ConfigEntry| access.allows(Resource::Service, entry.name(), Level::Read);
+    let entries = RULE_KINDS.into_iter().flat_map(|kind| registry.configs(kind));
+    let entries: Vec<ConfigEntry> =
+        entries.filter(|row| is_readable(&row.entry)).map(|row| (*row.entry).clone()).collect();
+    let routes = entries.iter().flat_map(|entry| routes(entry, service.as_str())).collect();
+    let rules = compile(&entries.into_iter().collect(), service.as_str(), "");
+    let rules =
+        rules.map_err(|error| Failure::Refused(format!("the rules of {service} cannot be followed: {error}")))?;
+    let targets = rules.iter().flat_map(Rules::targets).map(|target| target.service.to_string());
+    let names: BTreeSet<String> = targets.chain([service.as_str().to_owned()]).collect();
+    let left: Vec<&str> = call.params.all("without").collect();
+    let mut instances = BTreeMap::new();
+    for name in names {
+        let rows = registry.service(&service_name(&name)?).filter(|(node, instance)| {
+            can_read_instance(access, node, instance) && !left.contains(&instance.id.as_str())
+        });
+        let rows = rows.map(|(node, instance)| {
+            let mut row: ServiceEntry = service_entry(registry, node, instance, call.api.datacenter());
+            row.service.slot = registry.slot(&node.name, instance);
+            row
+        });
+        instances.insert(name, rows.collect());
+    }
+    Ok(Facts { rules, routes, instances })
+}

@@ -1,0 +1,204 @@
+//! `/v1/session/…`: sessions, which hold locks.
+
+use std::sync::Arc;
+
+use callboard_cluster::acl::Access;
+use callboard_proto::acl::{Level, Resource};
+use callboard_proto::api::decode::{Unknown, from_slice};
+use callboard_proto::api::query::ReadOptions;
+use callboard_proto::api::session::{Session, SessionCreated, SessionRequest};
+use callboard_proto::session::SessionRow;
+use callboard_proto::text::Text;
+use callboard_proto::{Index, NodeName};
+use callboard_registry::{Command, Registry, Topic};
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use crate::blocking_query::read;
+use crate::question::{Answer, BlockingQuery, StreamedQuery};
+use crate::reply::{Failure, Response, encode, json};
+use crate::request::{BODY_MAX, Call};
+use crate::route::{Route, get, put};
+use crate::route_schema::*;
+use crate::row_filter::node_name;
+
+pub(crate) const ROUTES: &[Route] = &[
+    Route {
+        path: "/v1/session/create",
+        operations: &[put("Create a session", |call| Box::pin(create(call)))
+            .accepts(maybe::<SessionRequest>())
+            .returns(schema_of::<SessionCreated>())],
+    },
+    Route {
+        path: "/v1/session/destroy/",
+        operations: &[put("Delete a session", |call| Box::pin(destroy(call)))
+            .of("session")
+            .accepts(Body::Empty)
+            .returns(schema_of::<bool>())],
+    },
+    Route {
+        path: "/v1/session/renew/",
+        operations: &[put("Renew a session", |call| Box::pin(renew(call)))
+            .of("session")
+            .accepts(Body::Empty)
+            .returns(schema_of::<Vec<Session>>())],
+    },
+    Route {
+        path: "/v1/session/info/",
+        operations: &[get("Read a session", |call| Box::pin(info(call)))
+            .of("session")
+            .with(&[READ, LOCKS])
+            .returns(schema_of::<Vec<SessionShown>>())],
+    },
+    Route {
+        path: "/v1/session/node/",
+        operations: &[get("List the sessions of a node", |call| Box::pin(node(call)))
+            .of("node")
+            .with(&[READ, LOCKS])
+            .returns(schema_of::<Vec<SessionShown>>())],
+    },
+    Route {
+        path: "/v1/session/list",
+        operations: &[get("List sessions", |call| Box::pin(list(call)))
+            .with(&[READ, LOCKS])
+            .returns(schema_of::<Vec<SessionShown>>())],
+    },
+];
+
+const LOCKS: &[Parameter] =
+    &[parameter("locks", "Callboard: include the keys that each session has locked", Value::Flag)];
+
+/// A session, with the keys that it has locked if the request asks for them.
+#[derive(Serialize, JsonSchema)]
+struct SessionShown {
+    #[serde(flatten)]
+    session: Session,
+    /// The locked keys that the caller may read.
+    #[serde(rename = "LockedKeys", skip_serializing_if = "Option::is_none")]
+    locked_keys: Option<Vec<Text>>,
+}
+
+async fn create(call: &mut Call<'_>) -> Result<Response, Failure> {
+    call.check_datacenter(call.params.get("dc").unwrap_or(""))?;
+    let body = call.body(BODY_MAX).await?;
+    let request: SessionRequest = match body.is_empty() {
+        true => SessionRequest::default(),
+        false => from_slice(&body, Unknown::Ignore)?,
+    };
+    call.check_datacenter(&request.datacenter)?;
+    let id = uuid::Uuid::new_v4().to_string();
+    let session = request.validate(&id, call.asked_node(), call.api.sessions.ttl_min());
+    let session = session.map_err(|error| Failure::Refused(error.0))?;
+    call.permit(Resource::Session, session.node.as_str(), Level::Write)?;
+    call.api.cluster.propose(Command::SessionCreate(Box::new(session))).await?;
+    Ok(json(&SessionCreated { id }, call.pretty()))
+}
+
+async fn destroy(call: &Call<'_>) -> Result<Response, Failure> {
+    call.check_datacenter(call.params.get("dc").unwrap_or(""))?;
+    let id = session_id(call)?;
+    permit(call, &id)?;
+    call.api.cluster.propose(Command::SessionDestroy { id }).await?;
+    Ok(json(&true, call.pretty()))
+}
+
+async fn renew(call: &Call<'_>) -> Result<Response, Failure> {
+    call.check_datacenter(call.params.get("dc").unwrap_or(""))?;
+    let id = session_id(call)?;
+    permit(call, &id)?;
+    match call.api.sessions.renew(&id).await? {
+        Some(session) => Ok(json(&[Session::of(&session)], call.pretty())),
+        None => Err(Failure::NotFound(format!("Session id '{}' not found", call.rest))),
+    }
+}
+
+/// Checks the permission to change a session on its node. An unknown session passes.
+fn permit(call: &Call<'_>, id: &str) -> Result<(), Failure> {
+    if !call.api.acl.is_enabled() {
+        return Ok(());
+    }
+    let registry = call.api.cluster.registry();
+    let access = call.access_in(&registry)?;
+    match registry.session(id) {
+        Some(session) => Ok(access.permit(Resource::Session, session.node.as_str(), Level::Write)?),
+        None => Ok(()),
+    }
+}
+
+/// The id in the path, in lower case.
+fn session_id(call: &Call<'_>) -> Result<Text, Failure> {
+    Ok(call.argument("Missing session")?.to_ascii_lowercase().into())
+}
+
+/// A selection of sessions.
+#[derive(Clone)]
+struct Sessions {
+    which: Which,
+    locks: bool,
+    pretty: bool,
+}
+
+#[derive(Clone)]
+enum Which {
+    All,
+    On(NodeName),
+    One(Text),
+}
+
+impl BlockingQuery for Sessions {
+    fn topics(&self) -> Vec<Topic> {
+        let keys = self.locks.then(|| Topic::KeyPrefix(Text::default()));
+        [Topic::Sessions].into_iter().chain(keys).collect()
+    }
+
+    fn index(&self, registry: &Registry) -> Index {
+        let locks = if self.locks { registry.kv_index() } else { Index::ZERO };
+        registry.sessions_index().max(locks)
+    }
+
+    fn is_absent(&self, registry: &Registry) -> bool {
+        matches!(&self.which, Which::One(id) if registry.session(id).is_none())
+    }
+
+    fn for_stream(&self) -> Option<StreamedQuery> {
+        Some(Arc::new(self.clone()))
+    }
+
+    fn answer(&self, registry: &Registry, access: &Access) -> Answer {
+        let locked = |session: &SessionRow| {
+            let keys = registry.locked_by(&session.id);
+            keys.filter(|key| access.allows(Resource::Key, key, Level::Read)).cloned().collect()
+        };
+        let show = |session: &Arc<SessionRow>| {
+            access.allows(Resource::Session, session.node.as_str(), Level::Read).then(|| SessionShown {
+                session: Session::of(session),
+                locked_keys: self.locks.then(|| locked(session)),
+            })
+        };
+        let sessions: Vec<SessionShown> = match &self.which {
+            Which::All => registry.sessions().filter_map(show).collect(),
+            Which::On(node) => registry.sessions_on(node).filter_map(show).collect(),
+            Which::One(id) => registry.session(id).and_then(show).into_iter().collect(),
+        };
+        Answer::Json(encode(&sessions, self.pretty))
+    }
+}
+
+async fn sessions(call: &Call<'_>, options: &ReadOptions, which: Which) -> Result<Response, Failure> {
+    read(call, options, &Sessions { which, locks: call.params.has("locks"), pretty: call.pretty() }).await
+}
+
+async fn list(call: &Call<'_>) -> Result<Response, Failure> {
+    sessions(call, &call.read_options()?, Which::All).await
+}
+
+async fn node(call: &Call<'_>) -> Result<Response, Failure> {
+    let options = call.read_options()?;
+    let name = node_name(call.argument("Missing node name")?)?;
+    sessions(call, &options, Which::On(name)).await
+}
+
+async fn info(call: &Call<'_>) -> Result<Response, Failure> {
+    let options = call.read_options()?;
+    sessions(call, &options, Which::One(session_id(call)?)).await
+}

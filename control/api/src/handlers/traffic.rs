@@ -1,0 +1,90 @@
+//! `/v1/traffic`: summaries of calls. The leader holds them, and other nodes pass requests on to it.
+
+use std::time::{Duration, Instant};
+
+use callboard_node::traffic::{Selection, TrafficReport, report, validate};
+use callboard_proto::acl::{Level, Resource};
+use callboard_proto::api::decode::{Unknown, from_slice};
+use callboard_proto::api::traffic::{INTERVAL_MS, TrafficReceipt, TrafficSummary};
+use callboard_proto::{CheckStatus, InstanceId, NodeName};
+use callboard_registry::Registry;
+use http::Method;
+
+use crate::relay::relay;
+use crate::reply::{Failure, Response, json, mark_filtered};
+use crate::request::{BODY_MAX, Call};
+use crate::route::{Route, get, put};
+use crate::route_schema::*;
+
+/// How long the leader may take; after that the next summary is nearly due.
+const LEADER_WAIT: Duration = Duration::from_secs(4);
+
+const SELECTION: &[Parameter] = &[
+    parameter("service", "Only the calls to this service, with its endpoints", Value::Text),
+    parameter("caller", "Only the calls of this service", Value::Text),
+];
+
+pub(crate) const ROUTES: &[Route] = &[Route {
+    path: "/v1/traffic",
+    operations: &[
+        get("Show rates, errors, latency and ejections by caller and service", |call| Box::pin(read(call)))
+            .with(&[SELECTION])
+            .returns(schema_of::<TrafficReport>())
+            .extension(),
+        put("Report the calls of a process", |call| Box::pin(write(call)))
+            .accepts(schema_of::<TrafficSummary>())
+            .returns(schema_of::<TrafficReceipt>())
+            .extension(),
+    ],
+}];
+
+async fn read(call: &mut Call<'_>) -> Result<Response, Failure> {
+    call.read_options()?;
+    if !call.api.cluster.is_leader() {
+        return ask_leader(call, Method::GET).await;
+    }
+    let access = call.access()?;
+    let (now, registry) = (Instant::now(), call.api.cluster.registry());
+    let table = call.api.traffic.lock().at(now);
+    let selection = Selection { caller: call.params.filled("caller"), service: call.params.filled("service") };
+    let may_read = |resource, name: &str| access.allows(resource, name, Level::Read);
+    let report = report(&table, selection, now, may_read, |node, id| is_critical(&registry, node, id));
+    let mut response = json(&report, call.pretty());
+    if access.left_out() {
+        mark_filtered(&mut response);
+    }
+    Ok(response)
+}
+
+/// Whether an instance or its node has a critical check, as maintenance is one.
+fn is_critical(registry: &Registry, node: &str, id: &str) -> bool {
+    let (Ok(node), Ok(id)) = (NodeName::parse(node), InstanceId::parse(id)) else { return false };
+    let mut checks = registry.checks_of(&node, &id).chain(registry.checks_of(&node, &InstanceId::none()));
+    checks.any(|check| check.status == CheckStatus::Critical)
+}
+
+async fn write(call: &mut Call<'_>) -> Result<Response, Failure> {
+    call.check_datacenter(call.params.filled("dc").unwrap_or(""))?;
+    if !call.api.cluster.is_leader() {
+        return match ask_leader(call, Method::PUT).await {
+            // After a server error, the SDK would move its watches away from a node that serves them well.
+            Err(Failure::Cluster(_)) => {
+                let mut receipt = TrafficReceipt::default();
+                receipt.next_ms = INTERVAL_MS;
+                Ok(json(&receipt, call.pretty()))
+            }
+            answer => answer,
+        };
+    }
+    let summary: TrafficSummary = from_slice(&call.body(BODY_MAX).await?, Unknown::Ignore)?;
+    validate(&summary).map_err(Failure::BadRequest)?;
+    call.permit(Resource::Service, &summary.caller, Level::Write)?;
+    let receipt = call.api.traffic.lock().put(summary, Instant::now());
+    Ok(json(&receipt, call.pretty()))
+}
+
+async fn ask_leader(call: &mut Call<'_>, method: Method) -> Result<Response, Failure> {
+    let target = format!("{}?{}", call.route, call.query);
+    let answer = tokio::time::timeout(LEADER_WAIT, relay(call, method, &target)).await;
+    answer.unwrap_or(Err(Failure::Cluster(callboard_cluster::Error::NoLeader)))
+}

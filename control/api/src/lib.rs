@@ -1,0 +1,54 @@
+//! Consul's HTTP API.
+//!
+//! A request passes `serve` (sockets), `dispatch` (path to route) and one handler below `handlers`. `route` is how a
+//! handler declares its paths, `route_table` lists them all and `openapi` describes them. `blocking_query` holds the one
+//! wait loop of all reads, and `change_stream` their form that does not end; `repeated_read` answers a read that
+//! is polled without its handler; `reply` chooses every status code. Handlers
+//! change state only by proposing a command. With access control, a client agent has the leader answer writes (`relay`), and servers check what it writes itself (`for_agents`).
+
+mod absent;
+mod api;
+mod authorize_write;
+mod blocking_query;
+mod browser_guard;
+mod catch_up;
+mod central_config;
+mod change_stream;
+pub mod console;
+mod dispatch;
+mod for_agents;
+mod gzip;
+mod handlers;
+mod header_timer;
+mod input;
+mod kept_reads;
+mod last_answers;
+mod limits;
+mod openapi;
+mod question;
+mod read_ahead;
+mod read_headers;
+mod relay;
+mod repeated_read;
+mod reply;
+mod request;
+mod request_body;
+mod response_body;
+mod response_cache;
+mod route;
+mod route_schema;
+mod route_table;
+mod row_filter;
+mod serve;
+mod server_read;
+mod short_exchange;
+mod tenancy;
+mod timestamp;
+mod turns;
+
+pub use api::{Api, Parts, Reload};
+pub use browser_guard::HostNames;
+pub use dispatch::read_locally;
+pub use limits::{HttpLimits, Rate, RateMode};
+pub use route_table::names as routes;
+pub use serve::{HttpListener, serve};

@@ -1,0 +1,92 @@
+//! On a client agent: which requests servers answer, with the caller's token.
+//!
+//! The leader answers every write that is not about this node, and what concerns the certificates of the service mesh. An
+//! agent without a copy of the registry has servers answer other reads too, except those about itself. An agent with a copy
+//! answers them by the rules of the leader; without access control every node decides alike, and nothing is relayed.
+
+use callboard_proto::api::agent::NODE_PARAM;
+use callboard_proto::api::meta::TOKEN;
+use callboard_proto::api::query::Params;
+use callboard_registry::snapshot::ARCHIVE_MAX;
+use http::header::{ACCEPT, CONNECTION, CONTENT_LENGTH, DATE, TRANSFER_ENCODING};
+use http::{HeaderMap, HeaderValue, Method, Request};
+
+use crate::api::Api;
+use crate::reply::{self, Failure, Response};
+use crate::request::Call;
+
+/// The largest body of a relayed request except an archive, in bytes: the largest accepted limit for a value.
+const BODY_MAX: usize = 2 * 1024 * 1024;
+
+/// Who answers a request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum AnsweredBy {
+    /// This node.
+    ThisNode,
+    /// The leader, by [`relay`].
+    Leader,
+    /// Any server, by [`crate::server_read::read`].
+    Server,
+}
+
+/// Who answers a request to a route of this node.
+pub(crate) fn answered_by(api: &Api, route: &str, method: &Method, params: &Params<'_>) -> AnsweredBy {
+    if !api.cluster.observes() {
+        return if is_for_leader(api, route, method) { AnsweredBy::Leader } else { AnsweredBy::ThisNode };
+    }
+    let own = &api.identity.node_name;
+    let is_about_other = params.filled(NODE_PARAM).is_some_and(|node| !node.eq_ignore_ascii_case(own.as_str()));
+    let is_own = (route.starts_with("/v1/agent/") && !route.starts_with("/v1/agent/connect/") && !is_about_other)
+        || ["/v1/event/", "/v1/status/"].iter().any(|prefix| route.starts_with(prefix))
+        || route == "/v1/openapi.json"
+        || !route.starts_with("/v1/");
+    if is_own {
+        AnsweredBy::ThisNode
+    } else if *method == Method::GET && !is_mesh(route) {
+        AnsweredBy::Server
+    } else {
+        AnsweredBy::Leader
+    }
+}
+
+/// Whether a route concerns the certificates of the service mesh, which one node issues, or the rules of the mesh.
+fn is_mesh(route: &str) -> bool {
+    let mesh = ["/v1/agent/connect/", "/v1/connect/ca/", "/v1/connect/intentions/check", "/v1/discovery-chain/"];
+    mesh.iter().any(|prefix| route.starts_with(prefix))
+}
+
+/// Whether the leader answers a request to an agent with a copy of the registry.
+fn is_for_leader(api: &Api, route: &str, method: &Method) -> bool {
+    let writes = method != Method::GET && method != Method::OPTIONS;
+    (is_mesh(route) || writes && !route.starts_with("/v1/agent/"))
+        && api.cluster.is_agent()
+        && api.acl.is_leader_guarded()
+}
+
+/// Sends a request to the leader and returns its response. `target` is the path and the query as received.
+pub(crate) async fn relay(call: &mut Call<'_>, method: Method, target: &str) -> Result<Response, Failure> {
+    let max = if target.starts_with("/v1/snapshot") { ARCHIVE_MAX } else { BODY_MAX };
+    let body = call.body(max).await?;
+    let invalid =
+        |error: http::Error| Failure::BadRequest(format!("the request cannot be passed to the leader: {error}"));
+    let token = call.api.acl.token_of(call.token.as_ref());
+    let request = Request::builder()
+        .method(method)
+        .uri(format!("/internal/http{target}"))
+        .header(TOKEN, token.reveal().as_bytes())
+        .header(ACCEPT, HeaderValue::from_static(if call.accept_text { "text/plain" } else { "*/*" }));
+    let request = request.body(body).map_err(invalid)?;
+    let (head, body) = call.api.cluster.ask_leader_over_http(request).await?.into_parts();
+    let mut response = reply::bytes(body);
+    *response.status_mut() = head.status;
+    *response.headers_mut() = head.headers;
+    without_connection_headers(response.headers_mut());
+    Ok(response)
+}
+
+/// Removes the headers that belong to the connection to a server.
+pub(crate) fn without_connection_headers(headers: &mut HeaderMap) {
+    for name in [CONNECTION, CONTENT_LENGTH, DATE, TRANSFER_ENCODING] {
+        headers.remove(name);
+    }
+}

@@ -1,0 +1,231 @@
+//! A request with its route, as the handler sees it.
+//!
+//! A [`Call`] parses its options, scope and body on demand. The body has a size limit and a timeout.
+
+use std::net::IpAddr;
+use std::time::Duration;
+
+use bytes::Bytes;
+use callboard_cluster::acl::{Access, Secret};
+use callboard_node::local_state::{Writer, Written};
+use callboard_proto::acl::{Level, Resource};
+use callboard_proto::api::agent::{NODE_ADDRESS_PARAM, NODE_PARAM};
+use callboard_proto::api::query::{NEAR_AGENT, Params, QueryError, ReadOptions, check_cache_control};
+use callboard_proto::api::valid::{self, InvalidRequest};
+use callboard_proto::{Index, Node, NodeName};
+use callboard_registry::{Command, NodeUpdate, Outcome, Registry};
+use http::HeaderValue;
+use http_body_util::{BodyExt as _, LengthLimitError, Limited};
+use hyper::body::Incoming;
+
+use crate::api::Api;
+use crate::reply::Failure;
+use crate::request_body::{Received, RequestBody};
+
+/// The longest pause between two pieces of a body.
+const BODY_IDLE_MAX: Duration = Duration::from_secs(30);
+/// The largest body, in bytes, except for keys and transactions.
+pub(crate) const BODY_MAX: usize = 512 * 1024;
+
+/// A request with its route.
+pub(crate) struct Call<'a> {
+    pub(crate) api: &'a Api,
+    /// The path of the route.
+    pub(crate) route: &'static str,
+    /// The index of the route in the metrics.
+    pub(crate) route_index: usize,
+    /// The path and the query as received.
+    pub(crate) target: &'a str,
+    /// The part of the path after the route's prefix, decoded.
+    pub(crate) rest: &'a str,
+    pub(crate) params: Params<'a>,
+    /// The query string as received.
+    pub(crate) query: &'a str,
+    pub(crate) accept_text: bool,
+    /// Whether the client asks for a change stream.
+    pub(crate) accept_changes: bool,
+    /// The request's `Cache-Control`.
+    pub(crate) cache_control: Option<HeaderValue>,
+    /// The client's address, if known.
+    pub(crate) from: Option<IpAddr>,
+    /// The caller's token; `None` if access control is off.
+    pub(crate) token: Option<Secret>,
+    /// The body, until it is read.
+    pub(crate) body: Option<RequestBody>,
+    /// The node of the client agent that passed the request on.
+    pub(crate) agent: Option<NodeName>,
+}
+
+/// Marks a request that a client agent passed on, with its node.
+#[derive(Clone)]
+pub(crate) struct FromAgent(pub(super) NodeName);
+
+impl Call<'_> {
+    /// The options that every read accepts.
+    pub(crate) fn read_options(&self) -> Result<ReadOptions, Failure> {
+        let mut options = ReadOptions::from_params(&self.params)?;
+        if let Some(asked) = self.cache_control.as_ref().filter(|_| options.cached) {
+            check_cache_control(asked.to_str().map_err(|_| QueryError::CacheControl)?)?;
+        }
+        self.check_datacenter(options.datacenter.as_deref().unwrap_or(""))?;
+        if options.near.as_deref() == Some(NEAR_AGENT) {
+            options.near = Some(self.asked_node().to_string());
+        }
+        Ok(options)
+    }
+
+    /// Rejects any datacenter but this one; an empty name means this one.
+    pub(crate) fn check_datacenter(&self, datacenter: &str) -> Result<(), Failure> {
+        let ours = datacenter.is_empty() || datacenter.eq_ignore_ascii_case(self.api.datacenter());
+        if ours { Ok(()) } else { Err(Failure::Datacenter) }
+    }
+
+    /// The caller's permissions in the present state.
+    pub(crate) fn access(&self) -> Result<Access, Failure> {
+        self.access_in(&self.api.cluster.registry())
+    }
+
+    /// The caller's permissions in the state that the answer comes from.
+    pub(crate) fn access_in(&self, registry: &Registry) -> Result<Access, Failure> {
+        self.api.access(registry, self.token.as_ref()).map_err(|unknown| {
+            // A management token in the configuration sets access control up, and only servers know it.
+            let is_open = self.api.identity.server && self.api.acl.settings().initial_management.is_none();
+            match registry.acl_bootstrapped() {
+                Index::ZERO if is_open => Failure::Forbidden(format!(
+                    "ACL system must be bootstrapped before making any requests that require authorization: {unknown}"
+                )),
+                _ => unknown.into(),
+            }
+        })
+    }
+
+    /// The node whose client sent the request: this one, or the client agent that passed it on.
+    pub(crate) fn asked_node(&self) -> &NodeName {
+        self.agent.as_ref().unwrap_or(&self.api.identity.node_name)
+    }
+
+    /// Writes for the caller. On a client agent, the leader checks the caller's token again.
+    pub(crate) async fn propose(&self, command: Command) -> Result<Outcome, callboard_cluster::Error> {
+        self.api.cluster.propose_for(self.api.acl.token_of(self.token.as_ref()), command).await
+    }
+
+    /// Writes what an agent request changes on a node. What belongs to this agent is also kept in its local state, and
+    /// accepted while there is no leader. What an application registers is marked as such.
+    pub(crate) async fn write_as(&self, owner: Owner, mut command: Command) -> Result<Written, Failure> {
+        if owner != Owner::Agent
+            && let Command::Register(registration) = &mut command
+        {
+            registration.set_of_application();
+        }
+        let registration = match (owner, &command) {
+            (Owner::Elsewhere, _) => None,
+            (Owner::Application, Command::Register(registration)) => Some(registration),
+            _ => return Ok(self.api.local.write(self.writer(), command).await?),
+        };
+        let ids = registration.map(|registration| {
+            let checks: Vec<_> = registration.checks.iter().map(|new| new.check.id.clone()).collect();
+            (registration.instance.as_ref().map(|instance| instance.id.clone()), checks)
+        });
+        self.propose(command).await?;
+        if let Some((instance, checks)) = ids {
+            self.api.local.disown(instance.as_ref(), &checks).await?;
+        }
+        Ok(Written::Registry)
+    }
+
+    /// Whose permissions the local state writes with.
+    pub(crate) fn writer(&self) -> Writer {
+        self.token.as_ref().map_or(Writer::Client, |token| Writer::Token(token.reveal().clone()))
+    }
+
+    /// Checks a permission. Resources without names use an empty `name`.
+    pub(crate) fn permit(&self, resource: Resource, name: &str, level: Level) -> Result<(), Failure> {
+        Ok(self.access()?.permit(resource, name, level)?)
+    }
+
+    /// Whether `?pretty` is set.
+    pub(crate) fn pretty(&self) -> bool {
+        // A line of a change stream is one JSON value.
+        (self.params.has("pretty") || self.api.identity.dev) && !self.accept_changes
+    }
+
+    /// The argument in the path.
+    pub(crate) fn argument(&self, missing: &str) -> Result<&str, Failure> {
+        if self.rest.is_empty() { Err(Failure::BadRequest(missing.to_owned())) } else { Ok(self.rest) }
+    }
+
+    /// Reads the whole body, at most `max` bytes.
+    pub(crate) async fn body(&mut self, max: usize) -> Result<Bytes, Failure> {
+        let Some(sent) = &mut self.body else { return Ok(Bytes::new()) };
+        if let Some(length) = sent.length().filter(|length| *length > max as u64) {
+            return Err(too_large(Some(length), max));
+        }
+        let whole = match sent.ask() {
+            Received::Whole(bytes) => std::mem::take(bytes),
+            // Boxed, so that other requests have a small state.
+            Received::Streamed(stream) => Box::pin(collect(stream, max)).await?,
+        };
+        self.body = None;
+        Ok(whole)
+    }
+
+    /// The node that an agent request refers to: this one, or the one named by `?node=`.
+    pub(crate) fn scope(&self) -> Result<Scope, Failure> {
+        let identity = &self.api.identity;
+        let Some(name) = self.params.filled(NODE_PARAM) else {
+            return Ok(Scope { node: identity.node(), update: NodeUpdate::Ensure, owner: Owner::Agent });
+        };
+        let name = NodeName::parse(name).map_err(|error| InvalidRequest(format!("Invalid node: {error}")))?;
+        if name.folded() == identity.node_name.folded() {
+            return Ok(Scope { node: identity.node(), update: NodeUpdate::Ensure, owner: Owner::Application });
+        }
+        let address = self.params.filled(NODE_ADDRESS_PARAM).unwrap_or("");
+        let address = valid::text(NODE_ADDRESS_PARAM, address, 512)?;
+        let update = if address.is_empty() { NodeUpdate::Skip } else { NodeUpdate::Put };
+        Ok(Scope { node: Node { name, address, ..Node::default() }, update, owner: Owner::Elsewhere })
+    }
+}
+
+/// The node that an agent request refers to.
+pub(crate) struct Scope {
+    pub(crate) node: Node,
+    pub(crate) update: NodeUpdate,
+    /// Who keeps what the request registers.
+    pub(crate) owner: Owner,
+}
+
+/// Who keeps a service or a check registered.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Owner {
+    /// This agent, in its local state.
+    Agent,
+    /// The application that named this node.
+    Application,
+    /// An application on another node.
+    Elsewhere,
+}
+
+/// Reads a body of at most `max` bytes.
+async fn collect(stream: &mut Incoming, max: usize) -> Result<Bytes, Failure> {
+    let mut body = Limited::new(stream, max);
+    // Even a single piece is copied: it would keep hyper from using the buffer of the connection again.
+    let mut whole = Vec::new();
+    loop {
+        let frame = match tokio::time::timeout(BODY_IDLE_MAX, body.frame()).await {
+            Err(_) => return Err(Failure::Incomplete(format!("no data for {BODY_IDLE_MAX:?}"))),
+            Ok(None) => return Ok(whole.into()),
+            Ok(Some(Ok(frame))) => frame,
+            Ok(Some(Err(error))) if error.is::<LengthLimitError>() => return Err(too_large(None, max)),
+            Ok(Some(Err(error))) => return Err(Failure::Incomplete(error.to_string())),
+        };
+        let Ok(data) = frame.into_data() else { continue };
+        whole.extend_from_slice(&data);
+    }
+}
+
+fn too_large(length: Option<u64>, max: usize) -> Failure {
+    let size = length.map(|length| format!("({length} bytes)")).unwrap_or_default();
+    Failure::TooLarge(format!(
+        "Request body{size} too large, max size: {max} bytes. The value is too large for the registry; keep it elsewhere and store a reference."
+    ))
+}

@@ -1,0 +1,118 @@
+//! Connections, with a clock that the test moves.
+
+use callboard::http::SHORT_MAX;
+use tokio::io::{AsyncReadExt as _, DuplexStream};
+use tokio::sync::mpsc;
+use tokio::task::JoinHandle;
+
+use super::*;
+use crate::reply;
+
+/// Client pools keep connections, and some clients repeat no write that meets a closed one.
+#[tokio::test(start_paused = true)]
+async fn an_idle_connection_stays_open_for_hours() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let mut client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+    let (stream, _) = listener.accept().await.unwrap();
+    configure(&stream);
+    let served = tokio::spawn(async move {
+        assert!(!begins_with_preface(&stream).await.unwrap());
+        one_by_one(stream, 64 * 1024, |_| std::future::ready(reply::empty()), CancellationToken::new()).await
+    });
+    for request in 0..3 {
+        tokio::time::sleep(HEADER_MAX * 100).await;
+        client.write_all(b"PUT / HTTP/1.1\r\nHost: a\r\nContent-Length: 0\r\n\r\n").await.unwrap();
+        let mut head = Vec::new();
+        while !head.ends_with(b"\r\n\r\n") {
+            head.push(client.read_u8().await.unwrap_or_else(|error| panic!("request {request}: {error}")));
+        }
+        assert!(head.starts_with(b"HTTP/1.1 200 "), "{head:?}");
+    }
+    // Only headers that have begun must arrive in time.
+    client.write_all(b"PUT /").await.unwrap();
+    assert!(served.await.unwrap().is_err(), "the server ends the connection");
+}
+
+/// A client of a server that says in each response who has read the request. A request for `/wait` is answered when the
+/// returned sender is used.
+fn connect(stop: &CancellationToken) -> (DuplexStream, mpsc::Sender<()>, JoinHandle<io::Result<()>>) {
+    let ((client, stream), (release, released)) = (tokio::io::duplex(1 << 20), mpsc::channel(1));
+    let (stop, released) = (stop.clone(), tokio::sync::Mutex::new(released));
+    let served = tokio::spawn(async move {
+        let answer = async |request: Request<Received>| {
+            let reader = if matches!(request.body(), Received::Whole(_)) { "short" } else { "hyper" };
+            if request.uri() == "/wait" {
+                released.lock().await.recv().await;
+            }
+            let padding = if request.uri() == "/long" { SHORT_MAX } else { 0 };
+            reply::text(http::StatusCode::OK, format!("{}{} by {reader}.", " ".repeat(padding), request.uri()))
+        };
+        one_by_one(stream, 64 * 1024, answer, stop).await
+    });
+    (client, release, served)
+}
+
+async fn send(client: &mut DuplexStream, path: &str) {
+    client.write_all(format!("GET {path} HTTP/1.1\r\nHost: a\r\n\r\n").as_bytes()).await.unwrap();
+    // With a paused clock, this returns when the server has nothing more to do.
+    tokio::time::sleep(Duration::from_millis(1)).await;
+}
+
+async fn response(client: &mut DuplexStream) -> String {
+    let mut text = Vec::new();
+    while !text.ends_with(b" by short.") && !text.ends_with(b" by hyper.") {
+        text.push(client.read_u8().await.unwrap());
+    }
+    String::from_utf8(text).unwrap()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_short_response_is_the_one_that_hyper_sends() {
+    let (mut client, ..) = connect(&CancellationToken::new());
+    let mut texts = Vec::new();
+    for path in ["/", "/long", "/"] {
+        send(&mut client, path).await;
+        texts.push(response(&mut client).await);
+    }
+    assert!(texts[1].ends_with("/long by short."), "a long response moves the connection to hyper");
+    let without_time = |text: &str| {
+        let (before, rest) = text.split_once("\r\ndate: ").unwrap();
+        let (date, after) = rest.split_once("\r\n").unwrap();
+        httpdate::parse_http_date(date).unwrap();
+        [before, after].concat()
+    };
+    assert!(texts[0].ends_with(" by short.") && texts[2].ends_with(" by hyper."));
+    assert_eq!(without_time(&texts[0]).replace("short", "hyper"), without_time(&texts[2]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_that_comes_before_the_last_response_keeps_its_turn() {
+    let (mut client, release, _) = connect(&CancellationToken::new());
+    send(&mut client, "/wait").await;
+    send(&mut client, "/next").await;
+    release.send(()).await.unwrap();
+    assert!(response(&mut client).await.ends_with("/wait by short."));
+    assert!(response(&mut client).await.ends_with("/next by hyper."));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_client_that_leaves_ends_its_request() {
+    let (mut client, _release, served) = connect(&CancellationToken::new());
+    send(&mut client, "/wait").await;
+    drop(client);
+    assert!(served.await.unwrap().is_err(), "the request was not answered");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stop_closes_idle_connections_and_lets_requests_end() {
+    let stop = CancellationToken::new();
+    let ((mut idle, _, idle_served), (mut busy, release, served)) = (connect(&stop), connect(&stop));
+    send(&mut idle, "/").await;
+    send(&mut busy, "/wait").await;
+    stop.cancel();
+    idle_served.await.unwrap().unwrap();
+    release.send(()).await.unwrap();
+    let last = response(&mut busy).await;
+    assert!(last.ends_with("/wait by short."), "{last}");
+    served.await.unwrap().unwrap();
+}

@@ -1,0 +1,35 @@
+//! The outputs of checks in reports.
+//!
+//! An agent of Consul or of an earlier release writes even the first output of a failing check to the registry only after
+//! minutes. It always knows the newest output of its own checks.
+
+use std::collections::BTreeMap;
+
+use callboard_proto::api::health::HealthCheck;
+
+use crate::client::{Api, Target};
+use crate::error::Failure;
+use crate::sight::Sight;
+pub(crate) use callboard_node::catalog::explain::first_line;
+
+/// Fills in missing outputs of checks that the contacted agent runs.
+///
+/// # Errors
+/// If the agent cannot be reached.
+pub(crate) async fn fill_outputs<'a>(
+    api: &Api,
+    checks: impl Iterator<Item = &'a mut HealthCheck>,
+) -> Result<(), Failure> {
+    let mut missing = checks.filter(|check| check.output.is_empty()).peekable();
+    if missing.peek().is_none() {
+        return Ok(());
+    }
+    let own: Sight<BTreeMap<String, HealthCheck>> = api.look(Target::new("/v1/agent/checks")).await?;
+    let Some(own) = own.value() else { return Ok(()) };
+    for check in missing {
+        if let Some(known) = own.get(check.id.as_str()).filter(|known| known.node == check.node) {
+            check.output = known.output.clone();
+        }
+    }
+    Ok(())
+}

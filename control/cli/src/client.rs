@@ -1,0 +1,304 @@
+//! The connection to an agent: its flags, and requests over the SDK's client.
+//!
+//! The SDK reads the environment variables. A flag takes precedence over `CALLBOARD_…`, and that over `CONSUL_…`.
+
+use std::fmt;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use callboard::Client;
+use callboard::config::{ClientBuilder, token_from_env, variable_in_use};
+use callboard::http::{Address, ApiResponse as Answer, TlsOptions};
+use callboard_proto::api::meta::FILTERED_BY_ACLS;
+use clap::Args;
+use http::{Method, StatusCode};
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+use crate::error::{Failure, Kind};
+use crate::input::file_text;
+use crate::output::print_note;
+pub(crate) use callboard_node::api_target::Target;
+
+/// The timeout of requests that do not wait for anything.
+pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+
+/// A text that is never printed.
+#[derive(Clone)]
+pub(crate) struct Secret(pub(super) String);
+
+impl fmt::Debug for Secret {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Secret")
+    }
+}
+
+impl std::str::FromStr for Secret {
+    type Err = std::convert::Infallible;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        Ok(Self(text.to_owned()))
+    }
+}
+
+/// Set on each flag, because a heading of the struct would also apply to the arguments that follow it in a command.
+const HEADING: &str = "Connection";
+
+/// The flags for the connection to an agent.
+#[derive(Debug, Clone, Default, Args)]
+pub(crate) struct ClientFlags {
+    /// Address of the agent: HOST:PORT, http://…, https://… or unix:///PATH [env: CONSUL_HTTP_ADDR] [default:
+    /// 127.0.0.1:8500]
+    #[arg(long, value_name = "ADDRESS", help_heading = HEADING)]
+    http_addr: Option<String>,
+    /// ACL token [env: CONSUL_HTTP_TOKEN]
+    #[arg(long, help_heading = HEADING)]
+    token: Option<Secret>,
+    /// File with the ACL token [env: CONSUL_HTTP_TOKEN_FILE]
+    #[arg(long, value_name = "FILE", help_heading = HEADING)]
+    token_file: Option<PathBuf>,
+    /// Datacenter to query [default: that of the agent]
+    #[arg(long, value_name = "NAME", help_heading = HEADING)]
+    datacenter: Option<String>,
+    /// Accept an answer from any server, not only from the leader
+    #[arg(long, help_heading = HEADING)]
+    stale: bool,
+    /// File with trusted authorities, PEM [env: CONSUL_CACERT]
+    #[arg(long, value_name = "FILE", help_heading = HEADING)]
+    ca_file: Option<PathBuf>,
+    /// Folder with trusted authorities [env: CONSUL_CAPATH]
+    #[arg(long, value_name = "FOLDER", help_heading = HEADING)]
+    ca_path: Option<PathBuf>,
+    /// Client certificate, PEM [env: CONSUL_CLIENT_CERT]
+    #[arg(long, value_name = "FILE", help_heading = HEADING)]
+    client_cert: Option<PathBuf>,
+    /// Private key of the client certificate, PEM [env: CONSUL_CLIENT_KEY]
+    #[arg(long, value_name = "FILE", help_heading = HEADING)]
+    client_key: Option<PathBuf>,
+    /// Name that the agent's certificate must have [env: CONSUL_TLS_SERVER_NAME]
+    #[arg(long, value_name = "NAME", help_heading = HEADING)]
+    tls_server_name: Option<String>,
+    /// Only `default` is accepted: there are no namespaces
+    #[arg(long, hide = true)]
+    namespace: Option<String>,
+    /// Only `default` is accepted: there are no partitions
+    #[arg(long, hide = true)]
+    partition: Option<String>,
+}
+
+impl ClientFlags {
+    /// The settings of the client. What no flag sets is read from the environment.
+    fn settings(&self) -> ClientBuilder {
+        let tls = TlsOptions {
+            ca_file: self.ca_file.clone(),
+            ca_path: self.ca_path.clone(),
+            client_cert: self.client_cert.clone(),
+            client_key: self.client_key.clone(),
+            server_name: self.tls_server_name.clone(),
+            ..TlsOptions::default()
+        };
+        let builder = at(self.http_addr.as_deref().unwrap_or_default(), self.token.clone()).tls(tls);
+        match &self.token_file {
+            Some(path) => builder.token_file(path),
+            None => builder,
+        }
+    }
+
+    /// The settings of the client, and of the environment.
+    pub(crate) fn settings_or_env(&self) -> ClientBuilder {
+        self.settings().or_env()
+    }
+
+    /// What sets the address of the agent.
+    pub(crate) fn address_source(&self) -> String {
+        match self.http_addr.as_deref() {
+            Some(address) if !address.is_empty() => "-http-addr".to_owned(),
+            _ => variable_in_use("HTTP_ADDR").unwrap_or_else(|| "the default".to_owned()),
+        }
+    }
+
+    /// The same flags for one of the servers.
+    pub(crate) fn at(&self, server: &Address) -> Self {
+        let scheme = if server.is_https() { "https" } else { "http" };
+        let address = match server.authority().strip_prefix("unix:") {
+            Some(path) => format!("unix://{path}"),
+            None => format!("{scheme}://{}{}", server.authority(), server.path()),
+        };
+        Self { http_addr: Some(address), ..self.clone() }
+    }
+
+    /// What sets the token; none if there is none.
+    pub(crate) fn token_source(&self) -> Option<String> {
+        let is_given = self.token.as_ref().is_some_and(|token| !token.0.is_empty());
+        match (is_given, &self.token_file) {
+            (true, _) => Some("-token".to_owned()),
+            (false, Some(_)) => Some("-token-file".to_owned()),
+            (false, None) => variable_in_use("HTTP_TOKEN_FILE").or_else(|| variable_in_use("HTTP_TOKEN")),
+        }
+    }
+
+    /// The token itself, for programs that this one configures.
+    pub(crate) fn token_text(&self) -> Result<Option<String>, Failure> {
+        if let Some(Secret(token)) = self.token.as_ref().filter(|token| !token.0.is_empty()) {
+            return Ok(Some(token.clone()));
+        }
+        match &self.token_file {
+            Some(path) => Ok(Some(file_text(&path.to_string_lossy())?.trim().to_owned())),
+            None => Ok(token_from_env()?),
+        }
+    }
+
+    /// Creates the client. It does not connect yet.
+    pub(crate) fn api(&self) -> Result<Api, Failure> {
+        for (flag, given) in [("-namespace", &self.namespace), ("-partition", &self.partition)] {
+            if !matches!(given.as_deref(), None | Some("" | "default")) {
+                let text = format!("{flag} is a feature of Consul Enterprise; only \"default\" is accepted");
+                return Err(Failure::usage(text));
+            }
+        }
+        let client = self.settings_or_env().build()?;
+        Ok(Api { client, datacenter: self.datacenter.clone(), stale: self.stale })
+    }
+}
+
+/// The settings for the agents at these addresses, separated by commas.
+fn at(addresses: &str, token: Option<Secret>) -> ClientBuilder {
+    let builder = ClientBuilder::default()
+        .servers(addresses.split(',').map(str::trim).filter(|text| !text.is_empty()))
+        .stale_reads(false)
+        .request_timeout(PATIENCE);
+    match token.filter(|token| !token.0.is_empty()) {
+        Some(Secret(token)) => builder.token(token),
+        None => builder,
+    }
+}
+
+/// An agent's API.
+#[derive(Debug, Clone)]
+pub(crate) struct Api {
+    /// The SDK client, for locks and sessions.
+    pub(crate) client: Client,
+    datacenter: Option<String>,
+    stale: bool,
+}
+
+impl Api {
+    /// Creates the client of another agent.
+    pub(crate) fn at(address: &str, token: Option<Secret>) -> Result<Self, Failure> {
+        Ok(Self { client: at(address, token).build()?, datacenter: None, stale: false })
+    }
+
+    /// The target with the parameters from the flags.
+    pub(crate) fn full(&self, target: Target, reads: bool) -> String {
+        target.maybe("dc", self.datacenter.as_deref()).flag("stale", reads && self.stale).as_str().to_owned()
+    }
+
+    /// Sends a request and returns the response with any status.
+    pub(crate) async fn ask(
+        &self,
+        method: Method,
+        target: Target,
+        body: impl Into<Bytes>,
+        patience: Duration,
+    ) -> Result<Answer, Failure> {
+        let target = self.full(target, method == Method::GET);
+        let answer = self.client.request_within(method, &target, body, patience).await?;
+        // Once, because some commands send many requests.
+        static TOLD: AtomicBool = AtomicBool::new(false);
+        if answer.header(FILTERED_BY_ACLS) == Some("true") && !TOLD.swap(true, Ordering::Relaxed) {
+            print_note("The result is incomplete: the token may not read all of it");
+        }
+        Ok(answer)
+    }
+
+    /// Sends a GET request; any status but 2xx is an error.
+    pub(crate) async fn get(&self, doing: &str, target: Target) -> Result<Answer, Failure> {
+        success(doing, self.ask(Method::GET, target, Bytes::new(), PATIENCE).await?)
+    }
+
+    /// Reads JSON.
+    pub(crate) async fn json<T: DeserializeOwned>(&self, doing: &str, target: Target) -> Result<T, Failure> {
+        decode(doing, &self.get(doing, target).await?)
+    }
+
+    /// Reads JSON; `None` for status 404.
+    pub(crate) async fn json_if<T: DeserializeOwned>(&self, doing: &str, target: Target) -> Result<Option<T>, Failure> {
+        let answer = self.ask(Method::GET, target, Bytes::new(), PATIENCE).await?;
+        if answer.status == StatusCode::NOT_FOUND {
+            return Ok(None);
+        }
+        decode(doing, &success(doing, answer)?).map(Some)
+    }
+
+    /// Sends a PUT request; any status but 2xx is an error.
+    pub(crate) async fn put(&self, doing: &str, target: Target, body: impl Into<Bytes>) -> Result<Answer, Failure> {
+        self.send(doing, Method::PUT, target, body).await
+    }
+
+    /// Sends JSON.
+    pub(crate) async fn put_json(&self, doing: &str, target: Target, body: &Value) -> Result<Answer, Failure> {
+        self.send(doing, Method::PUT, target, body.to_string()).await
+    }
+
+    /// Sends a DELETE request; any status but 2xx is an error.
+    pub(crate) async fn delete(&self, doing: &str, target: Target) -> Result<Answer, Failure> {
+        self.send(doing, Method::DELETE, target, Bytes::new()).await
+    }
+
+    /// Sends a request; any status but 2xx is an error.
+    pub(crate) async fn send(
+        &self,
+        doing: &str,
+        method: Method,
+        target: Target,
+        body: impl Into<Bytes>,
+    ) -> Result<Answer, Failure> {
+        success(doing, self.ask(method, target, body, PATIENCE).await?)
+    }
+}
+
+/// Turns any status but 2xx into an error.
+pub(crate) fn success(doing: &str, answer: Answer) -> Result<Answer, Failure> {
+    if answer.status.is_success() { Ok(answer) } else { Err(Failure::from_response(doing, &answer)) }
+}
+
+/// Parses a JSON response.
+pub(crate) fn decode<T: DeserializeOwned>(doing: &str, answer: &Answer) -> Result<T, Failure> {
+    let wrong = |error| Failure::caused_by(Kind::Failed, format!("{doing}: unexpected response"), &error);
+    serde_json::from_slice(&answer.body).map_err(wrong)
+}
+
+/// The rows of a JSON list; none for null.
+pub(crate) fn rows(value: Value) -> Vec<Value> {
+    match value {
+        Value::Array(rows) => rows,
+        _ => Vec::new(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn flags_set_the_servers_and_hide_the_token() {
+        let flags = ClientFlags {
+            http_addr: Some("c:3, d:4".into()),
+            token: Some(Secret("u".into())),
+            ..ClientFlags::default()
+        };
+        let shown = format!("{:?}", flags.settings());
+        assert!(shown.contains(r#"["c:3", "d:4"]"#) && !shown.contains("\"u\""), "{shown}");
+        assert_eq!(format!("{:?}", flags.token), "Some(Secret)");
+    }
+
+    #[test]
+    fn one_server_is_addressed_as_it_was_given() {
+        for text in ["http://a:1", "https://proxy:443/consul", "http://[::1]:8500", "unix:///run/agent.sock"] {
+            let flags = ClientFlags::default().at(&Address::parse(text).unwrap());
+            assert_eq!(flags.http_addr.as_deref(), Some(text));
+        }
+    }
+}

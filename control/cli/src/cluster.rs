@@ -1,0 +1,102 @@
+//! `join`, `leave`, `force-leave` and `reload`.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use clap::Args;
+use http::Method;
+
+use crate::client::{ClientFlags, Target, success};
+use crate::error::{CommandResult, Failure, Kind};
+use crate::output::{print_error, print_line};
+
+/// The timeout of `leave`, which waits until the other nodes know.
+const LEAVE_PATIENCE: Duration = Duration::from_secs(120);
+
+/// Make an agent join a cluster
+#[derive(Debug, Args)]
+pub(crate) struct Join {
+    /// Join servers of other datacenters
+    #[arg(long)]
+    wan: bool,
+    #[command(flatten)]
+    client: ClientFlags,
+    /// Address of a member, for example 10.0.0.5 or 10.0.0.5:8301; may be repeated
+    #[arg(required = true)]
+    addresses: Vec<String>,
+}
+
+/// Make an agent leave the cluster and stop
+#[derive(Debug, Args)]
+pub(crate) struct Leave {
+    #[command(flatten)]
+    client: ClientFlags,
+}
+
+/// Remove a failed node from the cluster
+#[derive(Debug, Args)]
+pub(crate) struct ForceLeave {
+    /// Remove it from the member list at once
+    #[arg(long)]
+    prune: bool,
+    /// The node is a server of another datacenter
+    #[arg(long)]
+    wan: bool,
+    #[command(flatten)]
+    client: ClientFlags,
+    /// Name of the node
+    node: String,
+}
+
+/// Make an agent reload its configuration
+#[derive(Debug, Args)]
+pub(crate) struct Reload {
+    #[command(flatten)]
+    client: ClientFlags,
+}
+
+/// Joins every address; succeeds if at least one does.
+pub(crate) async fn join(join: Join) -> CommandResult {
+    let api = join.client.api()?;
+    let (mut joined, mut last) = (0, None);
+    for address in &join.addresses {
+        let target = Target::of("/v1/agent/join/", address).parameter_if("wan", "1", join.wan);
+        match api.put(&format!("Error joining address '{address}'"), target, "").await {
+            Ok(_) => joined += 1,
+            Err(failure) => {
+                print_error(&failure);
+                last = Some(failure.kind);
+            }
+        }
+    }
+    if joined == 0 {
+        return Err(Failure::new(last.unwrap_or(Kind::Failed), "Failed to join any nodes."));
+    }
+    print_line(format!("Successfully joined cluster by contacting {joined} nodes."))?;
+    Ok(0)
+}
+
+/// Runs `leave`.
+pub(crate) async fn leave(leave: Leave) -> CommandResult {
+    let target = Target::new("/v1/agent/leave");
+    let answer = leave.client.api()?.ask(Method::PUT, target, Bytes::new(), LEAVE_PATIENCE).await?;
+    success("Error leaving", answer)?;
+    print_line("Graceful leave complete")?;
+    Ok(0)
+}
+
+/// Runs `force-leave`.
+pub(crate) async fn force_leave(leave: ForceLeave) -> CommandResult {
+    let target = Target::of("/v1/agent/force-leave/", &leave.node)
+        .flag("prune", leave.prune)
+        .parameter_if("wan", "1", leave.wan);
+    leave.client.api()?.put("Error force leaving", target, "").await?;
+    Ok(0)
+}
+
+/// Runs `reload`.
+pub(crate) async fn reload(reload: Reload) -> CommandResult {
+    reload.client.api()?.put("Error reloading", Target::new("/v1/agent/reload"), "").await?;
+    print_line("Configuration reload triggered")?;
+    Ok(0)
+}

@@ -1,0 +1,187 @@
+//! All client commands, and how one is chosen and run.
+
+use clap::{ArgMatches, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
+
+use crate::error::{CommandResult, ExitCodes, Failure, Kind};
+use crate::help::{man, with_examples};
+use crate::inventory::{checks, events, nodes};
+use crate::{
+    acl, catalog, cluster, completion, config_entry, confirm, connect, data_dir, debug, doctor, event, exec, grpc,
+    info, init, intention, keygen, keyring, kv, lock, login, maint, members, migrate, monitor, operator, resolve, rtt,
+    services, session, snapshot, status, tls, top, version, watch,
+};
+
+/// Service discovery and client-side load balancing: control node and command line
+#[derive(Debug, Parser)]
+#[command(name = "callboard", disable_version_flag = true, args_override_self = true)]
+#[command(after_help = "\
+Examples:
+  callboard agent -dev       start a node for experiments
+  callboard init             create the files of a secure cluster
+  callboard status           see whether the cluster is healthy
+  callboard services list    see what is registered
+  callboard doctor           find out what is wrong")]
+struct Cli {
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// Manage access control: tokens, policies, roles, auth methods
+    Acl(acl::Acl),
+    /// List datacenters, nodes and services
+    Catalog(catalog::Catalog),
+    /// List and follow health checks, and show their history
+    #[command(subcommand)]
+    Checks(checks::Checks),
+    /// Print a completion script for a shell
+    Completion(completion::Completion),
+    /// Read and write config entries
+    Config(config_entry::Config),
+    /// Manage the service mesh: the certificate authority, and Envoy
+    Connect(connect::Connect),
+    /// Work on the data folder of a stopped node
+    DataDir(data_dir::DataDir),
+    /// Collect diagnostic data of an agent in an archive
+    Debug(debug::Debug),
+    // The help of a command with more than a line is that of its arguments.
+    Doctor(Box<doctor::Doctor>),
+    /// Fire a user event
+    Event(event::Fire),
+    /// Show and follow what changes in the cluster
+    #[command(subcommand)]
+    Events(events::Events),
+    /// Run a command on other nodes
+    Exec(Box<exec::Exec>),
+    /// Export services, keys, policies and tokens as JSON
+    Export(migrate::Export),
+    /// Remove a failed node from the cluster
+    ForceLeave(cluster::ForceLeave),
+    /// Configure gRPC applications
+    Grpc(grpc::Grpc),
+    /// Import services, keys, policies and tokens from Consul or from an export
+    Import(Box<migrate::Import>),
+    /// Show statistics of an agent
+    Info(info::Info),
+    Init(init::Init),
+    /// Manage intentions, which decide which services may call each other
+    Intention(intention::Intention),
+    /// Make an agent join a cluster
+    Join(cluster::Join),
+    /// Generate a gossip encryption key
+    Keygen,
+    /// Manage the gossip encryption keys
+    Keyring(Box<keyring::Keyring>),
+    /// Read and write keys
+    Kv(kv::Kv),
+    /// Make an agent leave the cluster and stop
+    Leave(cluster::Leave),
+    /// Run a command while holding a lock
+    Lock(Box<lock::Lock>),
+    /// Log in with an auth method and store the token in a file
+    Login(login::Login),
+    /// Delete the token created by a login
+    Logout(login::Logout),
+    /// Enable or disable maintenance mode of a node or an instance
+    Maint(maint::Maint),
+    Man(man::Man),
+    /// List the members of the cluster
+    Members(members::Members),
+    /// Stream the log of an agent
+    Monitor(monitor::Monitor),
+    /// List and follow nodes, and take them out of use
+    #[command(subcommand)]
+    Nodes(nodes::Nodes),
+    /// Manage the servers: Raft, autopilot, usage
+    Operator(operator::Operator),
+    /// Make an agent reload its configuration
+    Reload(cluster::Reload),
+    Resolve(Box<resolve::Resolve>),
+    /// Estimate the round trip time between two nodes
+    Rtt(rtt::Rtt),
+    /// List, follow, register and drain services
+    Services(services::Services),
+    /// Create, renew and delete sessions
+    Session(session::Sessions),
+    /// Save, restore and inspect snapshots of the registry
+    Snapshot(snapshot::Snapshot),
+    Status(status::Status),
+    /// Create a certificate authority and certificates for agents
+    #[command(subcommand)]
+    Tls(tls::Tls),
+    Top(top::Top),
+    /// Print the version of this program and of the Consul API it supports
+    Version(version::Version),
+    /// Watch for changes, and print them or run a command
+    Watch(Box<watch::Watch>),
+}
+
+/// The whole command line: these commands and `more`, with their examples and their flags for confirmation.
+pub fn definition(more: impl IntoIterator<Item = clap::Command>) -> clap::Command {
+    fn completed(path: &str, command: clap::Command) -> clap::Command {
+        let command =
+            command.mut_subcommands(|inner| completed(format!("{path} {}", inner.get_name()).trim_start(), inner));
+        with_examples(path, confirm::with_flag(path, command))
+    }
+    // Commands of the same display order are listed alphabetically.
+    completed("", Cli::command().subcommands(more).mut_subcommands(|command| command.display_order(0)))
+}
+
+/// Runs the command that `matches` names. `definition` is the whole command line, for completion and manual pages.
+pub(crate) fn run(matches: &ArgMatches, definition: clap::Command, exit_codes: ExitCodes) -> CommandResult {
+    let Cli { command } = Cli::from_arg_matches(matches).map_err(|error| Failure::usage(error.to_string()))?;
+    if exit_codes == ExitCodes::Own {
+        confirm::ask_on_terminal(matches)?;
+    }
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.map_err(|error| Failure::caused_by(Kind::Failed, "starting", &error))?;
+    runtime.block_on(async {
+        match command {
+            Command::Acl(acl) => acl::run(acl).await,
+            Command::Catalog(catalog) => catalog::run(catalog).await,
+            Command::Checks(checks) => checks::run(checks).await,
+            Command::Completion(completion) => completion::run(completion, definition, exit_codes).await,
+            Command::Config(config) => config_entry::run(config).await,
+            Command::Connect(connect) => connect::run(connect).await,
+            Command::DataDir(arguments) => data_dir::run(&arguments),
+            Command::Debug(debug) => debug::run(debug).await,
+            Command::Doctor(doctor) => doctor::run(*doctor).await,
+            Command::Event(fire) => event::run(fire).await,
+            Command::Events(events) => events::run(events).await,
+            Command::Exec(exec) => exec::run(*exec).await,
+            Command::Export(export) => migrate::export(export).await,
+            Command::ForceLeave(leave) => cluster::force_leave(leave).await,
+            Command::Grpc(grpc) => grpc::run(grpc).await,
+            Command::Import(import) => migrate::import(*import).await,
+            Command::Info(info) => info::run(info).await,
+            Command::Init(init) => init::run(init),
+            Command::Intention(intention) => intention::run(intention).await,
+            Command::Join(join) => cluster::join(join).await,
+            Command::Keygen => keygen::run(),
+            Command::Keyring(keyring) => keyring::run(*keyring).await,
+            Command::Kv(kv) => kv::run(kv).await,
+            Command::Leave(leave) => cluster::leave(leave).await,
+            Command::Lock(lock) => lock::run(*lock).await,
+            Command::Login(login) => login::login(login).await,
+            Command::Logout(logout) => login::logout(logout).await,
+            Command::Maint(maint) => maint::run(maint).await,
+            Command::Man(man) => man::run(&man, definition),
+            Command::Members(members) => members::run(members).await,
+            Command::Monitor(monitor) => monitor::run(monitor).await,
+            Command::Nodes(nodes) => nodes::run(nodes).await,
+            Command::Operator(operator) => operator::run(operator).await,
+            Command::Reload(reload) => cluster::reload(reload).await,
+            Command::Resolve(resolve) => resolve::run(*resolve).await,
+            Command::Rtt(rtt) => rtt::run(rtt).await,
+            Command::Services(services) => services::run(services).await,
+            Command::Session(session) => session::run(session).await,
+            Command::Snapshot(snapshot) => snapshot::run(snapshot).await,
+            Command::Status(status) => status::run(status).await,
+            Command::Tls(command) => tls::run(&command),
+            Command::Top(top) => top::run(top).await,
+            Command::Version(version) => version::run(&version, exit_codes),
+            Command::Watch(watch) => watch::run(*watch).await,
+        }
+    })
+}

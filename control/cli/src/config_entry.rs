@@ -1,0 +1,188 @@
+//! `config`: config entries.
+
+use callboard_proto::hcl;
+use clap::{Args, Subcommand};
+use http::StatusCode;
+use serde_json::Value;
+
+use crate::client::{Api, ClientFlags, Target, decode, rows};
+use crate::error::{CommandResult, Failure, Kind};
+use crate::flags::ListFlag;
+use crate::input::file_text;
+use crate::output::{print_json, print_line, text};
+
+/// Read and write config entries
+#[derive(Debug, Args)]
+pub(crate) struct Config {
+    #[command(subcommand)]
+    command: ConfigCommand,
+}
+
+#[derive(Debug, Subcommand)]
+enum ConfigCommand {
+    /// Show an entry
+    Read(One),
+    /// Create or update an entry from a file
+    Write(Write),
+    /// List the names of the entries of a kind
+    List(List),
+    /// Delete an entry
+    Delete(Delete),
+}
+
+#[derive(Debug, Args)]
+struct One {
+    /// Kind of the entry, for example service-defaults
+    #[arg(long)]
+    kind: String,
+    /// Name of the entry
+    #[arg(long)]
+    name: String,
+    #[command(flatten)]
+    client: ClientFlags,
+}
+
+#[derive(Debug, Args)]
+struct Write {
+    /// Write only if the entry's ModifyIndex is equal to -modify-index
+    #[arg(long)]
+    cas: bool,
+    /// Expected ModifyIndex, with -cas; 0: the entry must not exist
+    #[arg(long, value_name = "INDEX", default_value_t = 0)]
+    modify_index: u64,
+    #[command(flatten)]
+    client: ClientFlags,
+    /// File with the entry, HCL or JSON; `-` reads standard input
+    file: String,
+}
+
+#[derive(Debug, Args)]
+struct List {
+    /// Kind of the entries, for example service-defaults
+    #[arg(long)]
+    kind: String,
+    /// List only entries that match this expression
+    #[arg(long, value_name = "EXPRESSION")]
+    filter: Option<String>,
+    #[command(flatten)]
+    shape: ListFlag,
+    #[command(flatten)]
+    client: ClientFlags,
+}
+
+#[derive(Debug, Args)]
+struct Delete {
+    /// Kind of the entry
+    #[arg(long)]
+    kind: Option<String>,
+    /// Name of the entry
+    #[arg(long)]
+    name: Option<String>,
+    /// File with the entry, instead of -kind and -name
+    #[arg(long, value_name = "FILE")]
+    filename: Option<String>,
+    /// Delete only if the entry's ModifyIndex is equal to -modify-index
+    #[arg(long)]
+    cas: bool,
+    /// Expected ModifyIndex, with -cas
+    #[arg(long, value_name = "INDEX", default_value_t = 0)]
+    modify_index: u64,
+    #[command(flatten)]
+    client: ClientFlags,
+}
+
+/// Runs a subcommand of `config`.
+pub(crate) async fn run(config: Config) -> CommandResult {
+    match config.command {
+        ConfigCommand::Read(one) => read(one).await,
+        ConfigCommand::Write(write) => put(write).await,
+        ConfigCommand::List(list) => names(list).await,
+        ConfigCommand::Delete(delete) => remove(delete).await,
+    }
+}
+
+/// The path of an entry.
+pub(crate) fn entry_path(kind: &str, name: &str) -> Target {
+    Target::of(&format!("/v1/config/{kind}/"), name)
+}
+
+async fn read(one: One) -> CommandResult {
+    let doing = format!("Error reading config entry {}/{}", one.kind, one.name);
+    let found: Value = one.client.api()?.json(&doing, entry_path(&one.kind, &one.name)).await?;
+    print_json(&found)?;
+    Ok(0)
+}
+
+/// Reads an entry from a file, with its kind and name.
+fn entry(path: &str) -> Result<(Value, String, String), Failure> {
+    let value = hcl::parse(&file_text(path)?);
+    let value = value.map_err(|error| Failure::usage(format!("Failed to decode config entry input: {error}")))?;
+    let member = |name: &str| {
+        let map = value.as_object()?;
+        map.iter().find(|(key, _)| key.eq_ignore_ascii_case(name))?.1.as_str().map(str::to_owned)
+    };
+    match (member("kind"), member("name")) {
+        (Some(kind), name) => {
+            // Some kinds have a single entry, whose name can be omitted.
+            let name = name.unwrap_or_else(|| if kind == "mesh" { "mesh".into() } else { String::new() });
+            Ok((value, kind, name))
+        }
+        _ => Err(Failure::usage(
+            "Failed to decode config entry input: payload does not contain a kind/Kind key at the top level",
+        )),
+    }
+}
+
+async fn put(write: Write) -> CommandResult {
+    if write.modify_index > 0 && !write.cas {
+        return Err(Failure::usage("Cannot specify -modify-index without -cas"));
+    }
+    let (value, kind, name) = entry(&write.file)?;
+    let doing = format!("Error writing config entry {kind}/{name}");
+    let api = write.client.api()?;
+    let target = Target::new("/v1/config");
+    let target = if write.cas { target.parameter("cas", write.modify_index) } else { target };
+    written(&api, &doing, target, &value).await?;
+    print_line(format!("Config entry written: {kind}/{name}"))?;
+    Ok(0)
+}
+
+async fn written(api: &Api, doing: &str, target: Target, value: &Value) -> Result<(), Failure> {
+    match decode(doing, &api.put_json(doing, target, value).await?)? {
+        Value::Bool(true) => Ok(()),
+        _ => Err(Failure::new(Kind::Conflict, format!("{doing}: CAS failed"))),
+    }
+}
+
+async fn names(list: List) -> CommandResult {
+    let doing = format!("Error listing config entries for kind {:?}", list.kind);
+    let target = Target::of("/v1/config/", &list.kind).maybe("filter", list.filter.as_deref());
+    let found = rows(list.client.api()?.json(&doing, target).await?);
+    let mut names = found.iter().map(|row| text(row, "Name"));
+    match list.shape.is_data() {
+        true => list.shape.print(&found, names)?,
+        false => names.try_for_each(print_line)?,
+    }
+    Ok(0)
+}
+
+async fn remove(delete: Delete) -> CommandResult {
+    let (kind, name) = match (&delete.filename, &delete.kind, &delete.name) {
+        (Some(path), None, None) => entry(path).map(|(_, kind, name)| (kind, name))?,
+        (None, Some(kind), Some(name)) => (kind.clone(), name.clone()),
+        _ => return Err(Failure::usage("set either -filename, or both -kind and -name")),
+    };
+    if delete.modify_index > 0 && !delete.cas {
+        return Err(Failure::usage("Cannot specify -modify-index without -cas"));
+    }
+    let doing = format!("Error deleting config entry {kind}/{name}");
+    let target = entry_path(&kind, &name);
+    let target = if delete.cas { target.parameter("cas", delete.modify_index) } else { target };
+    let answer = delete.client.api()?.delete(&doing, target).await?;
+    let refused = delete.cas && answer.status == StatusCode::OK && answer.body.starts_with(b"false");
+    if refused {
+        return Err(Failure::new(Kind::Conflict, format!("{doing}: CAS failed")));
+    }
+    print_line(format!("Config entry deleted: {kind}/{name}"))?;
+    Ok(0)
+}

@@ -1,0 +1,102 @@
+//! The question before a command does what cannot be undone.
+//!
+//! Callboard's own commands need an answer or `-yes`. Consul's commands ask only on a terminal, so that scripts keep working.
+
+use std::io::{self, BufRead as _, IsTerminal as _, Read as _, Write as _};
+
+use clap::builder::FalseyValueParser;
+use clap::{ArgMatches, Args, Command};
+
+use crate::error::{Failure, Kind};
+use crate::output::printable_cell;
+
+/// The commands of Consul that ask: their names, the arguments that can name the subject, and the question about it.
+const QUESTIONS: [(&str, &[&str], &str); 12] = [
+    ("acl auth-method delete", &["name"], "Delete the auth method {} with its binding rules and tokens?"),
+    ("acl binding-rule delete", &["id"], "Delete the binding rule {}?"),
+    ("acl policy delete", &["id", "name"], "Delete the policy {}?"),
+    ("acl role delete", &["id", "name"], "Delete the role {}?"),
+    ("acl token delete", &["accessor_id"], "Delete the token {}?"),
+    ("config delete", &["kind", "name", "filename"], "Delete the config entry {}?"),
+    ("force-leave", &["node"], "Remove {} from the cluster?"),
+    ("intention delete", &["source", "destination"], "Delete the intention {}?"),
+    (KV_DELETE, &["key"], "Delete the key {}?"),
+    ("leave", &[], "Make the agent leave the cluster and stop?"),
+    ("operator raft remove-peer", &["id", "address"], "Remove the server {} from the voters?"),
+    ("snapshot restore", &["file"], "Replace all services, keys and tokens by those of {}?"),
+];
+
+const KV_DELETE: &str = "kv delete";
+
+/// The longest answer that is read, in bytes.
+const ANSWER_MAX: u64 = 256;
+
+// The flag that answers the question. A doc comment would replace the help of the commands that get it.
+#[derive(Debug, Args)]
+pub(crate) struct Consent {
+    /// Do not ask for confirmation
+    #[arg(long, short = 'y', env = "CALLBOARD_YES", value_parser = FalseyValueParser::new(), hide_env_values = true)]
+    yes: bool,
+}
+
+impl Consent {
+    /// Succeeds if the user agrees, by the flag or on the terminal.
+    pub(crate) fn require(&self, question: &str) -> Result<(), Failure> {
+        match (self.yes, can_ask()) {
+            (true, _) => Ok(()),
+            (false, true) => ask(question),
+            (false, false) => {
+                Err(Failure::usage(format!("there is no terminal to ask: {question}")).hint("add -yes to go ahead"))
+            }
+        }
+    }
+}
+
+/// Adds `-yes` to a command of Consul that asks.
+pub(crate) fn with_flag(path: &str, command: Command) -> Command {
+    if QUESTIONS.iter().any(|(known, ..)| *known == path) { Consent::augment_args(command) } else { command }
+}
+
+/// Asks the question of a command of Consul, if it has one and a user is there.
+pub(crate) fn ask_on_terminal(matches: &ArgMatches) -> Result<(), Failure> {
+    match question(matches) {
+        Some(question) if can_ask() => ask(&question),
+        _ => Ok(()),
+    }
+}
+
+fn question(mut matches: &ArgMatches) -> Option<String> {
+    let mut path = Vec::new();
+    while let Some((name, inner)) = matches.subcommand() {
+        path.push(name);
+        matches = inner;
+    }
+    let (path, arguments, question) = QUESTIONS.iter().find(|(known, ..)| *known == path.join(" "))?;
+    let values = arguments.iter().filter_map(|id| matches.get_raw(id)).flatten();
+    let subject = values.map(|value| value.to_string_lossy()).collect::<Vec<_>>().join(" ");
+    let is_tree = *path == KV_DELETE && matches.get_flag("recurse");
+    match subject.as_str() {
+        _ if matches.get_flag("yes") => None,
+        "" | "/" if is_tree => Some("Delete ALL keys?".to_owned()),
+        prefix if is_tree => Some(format!("Delete all keys that begin with {prefix}?")),
+        // The command refuses to run without its subject.
+        "" if !arguments.is_empty() => None,
+        subject => Some(question.replace("{}", subject)),
+    }
+}
+
+/// A question that goes to a file would look like a command that hangs.
+fn can_ask() -> bool {
+    io::stdin().is_terminal() && io::stderr().is_terminal()
+}
+
+fn ask(question: &str) -> Result<(), Failure> {
+    let mut answer = String::new();
+    write!(io::stderr(), "{} [y/N] ", printable_cell(question))
+        .and_then(|()| io::stdin().lock().take(ANSWER_MAX).read_line(&mut answer))
+        .map_err(|error| Failure::caused_by(Kind::Failed, "reading the answer", &error))?;
+    match answer.trim().to_lowercase().as_str() {
+        "y" | "yes" => Ok(()),
+        _ => Err(Failure::new(Kind::Failed, "cancelled; nothing was changed")),
+    }
+}

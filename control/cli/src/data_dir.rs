@@ -1,0 +1,69 @@
+//! `data-dir`: converts or truncates the log of a stopped node.
+
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+
+use callboard_consensus::offline;
+use clap::{Args, Subcommand};
+
+use crate::confirm::Consent;
+use crate::error::{CommandResult, Failure, Kind};
+use crate::output::print_line;
+
+/// Work on the data folder of a stopped node
+#[derive(Debug, Args)]
+pub(crate) struct DataDir {
+    #[command(subcommand)]
+    command: DataDirCommand,
+}
+
+#[derive(Debug, Subcommand)]
+enum DataDirCommand {
+    /// Convert the log so that Callboard 0.3.0 can read it
+    Downgrade(Folder),
+    /// Discard a damaged log from the damage on; a single server loses those writes
+    Truncate {
+        #[command(flatten)]
+        folder: Folder,
+        #[command(flatten)]
+        consent: Consent,
+    },
+}
+
+#[derive(Debug, Args)]
+struct Folder {
+    /// Path of the data folder
+    folder: PathBuf,
+}
+
+pub(crate) fn run(arguments: &DataDir) -> CommandResult {
+    let (DataDirCommand::Downgrade(Folder { folder }) | DataDirCommand::Truncate { folder: Folder { folder }, .. }) =
+        &arguments.command;
+    check_owner(folder)?;
+    let result = match &arguments.command {
+        DataDirCommand::Downgrade(_) => offline::downgrade(folder).map(|changed| match changed {
+            true => "Converted the log for Callboard 0.3.0",
+            false => "Nothing to convert: Callboard 0.3.0 can use this folder",
+        }),
+        DataDirCommand::Truncate { consent, .. } => {
+            consent.require(&format!("Discard the log in {} from its first damage on?", folder.display()))?;
+            offline::truncate(folder).map(|changed| match changed {
+                true => "Removed the damaged part of the log",
+                false => "Found no damage in the log",
+            })
+        }
+    };
+    print_line(result.map_err(|error| Failure::caused_by(Kind::Failed, "Error changing the data folder", &error))?)?;
+    Ok(0)
+}
+
+/// The node could not read files that another user creates.
+fn check_owner(folder: &Path) -> Result<(), Failure> {
+    let missing = |error| Failure::caused_by(Kind::NotFound, format!("{} is no data folder", folder.display()), &error);
+    let owner = std::fs::metadata(folder.join("lock")).map_err(missing)?.uid();
+    if owner == rustix::process::geteuid().as_raw() {
+        return Ok(());
+    }
+    let failure = Failure::new(Kind::Denied, format!("{} belongs to user {owner}", folder.display()));
+    Err(failure.hint(format!("run the command as that user: sudo -u '#{owner}' callboard data-dir ...")))
+}

@@ -1,0 +1,65 @@
+//! Everything that the examination found, in the order in which it went on.
+
+use super::node::{self, NodeFacts};
+use super::server::{self, ServerFacts};
+use super::service::{self, ServiceFacts};
+use crate::client::ClientFlags;
+use crate::error::Failure;
+use crate::status;
+
+/// What was found. Each part is examined only if the one before it allows it.
+#[derive(Debug)]
+pub(super) struct Facts {
+    /// What sets the address of the agent.
+    pub(super) address_source: String,
+    pub(super) servers: Vec<ServerFacts>,
+    /// Why no request can be sent, if the settings are invalid.
+    pub(super) settings: Result<(), Failure>,
+    /// The node that answers.
+    pub(super) node: Option<NodeFacts>,
+    /// The cluster, as it sees it.
+    pub(super) cluster: Option<status::Report>,
+    /// The named service.
+    pub(super) service: Option<ServiceFacts>,
+}
+
+/// Examines everything.
+///
+/// # Errors
+/// If the node stops during the examination.
+pub(super) async fn gather(flags: &ClientFlags, service: Option<&str>) -> Result<Facts, Failure> {
+    let mut facts = Facts {
+        address_source: flags.address_source(),
+        servers: Vec::new(),
+        settings: Ok(()),
+        node: None,
+        cluster: None,
+        service: None,
+    };
+    let api = match flags.api() {
+        Ok(api) => api,
+        Err(failure) => {
+            facts.settings = Err(failure);
+            return Ok(facts);
+        }
+    };
+    for address in api.client.servers() {
+        facts.servers.push(server::examine(flags, address).await);
+    }
+    let Some(answers) = facts.servers.iter().find(|server| matches!(server.answer, Some(Ok(_)))) else {
+        return Ok(facts);
+    };
+    let address = answers.address.clone();
+    let flags = flags.at(&address);
+    let api = flags.api()?;
+    // The DNS server listens beside the API.
+    let host = address.authority().rsplit_once(':').map(|(host, _)| host).filter(|_| !address.is_unix());
+    let node = node::examine(&flags, &api, host).await?;
+    facts.cluster = Some(status::examine(&flags).await?);
+    if let Some(service) = service {
+        let dns = host.zip(node.dns.as_ref().map(|(port, _)| *port));
+        facts.service = Some(service::examine(&api, service, dns, node.domain()).await?);
+    }
+    facts.node = Some(node);
+    Ok(facts)
+}

@@ -1,0 +1,90 @@
+//! Judges what the token may do, and whether DNS answers.
+
+use callboard_proto::api::acl::parse_timestamp;
+
+use crate::doctor::dns::Reply;
+use crate::doctor::finding::{Findings, Part};
+use crate::doctor::node::NodeFacts;
+use crate::sight::Sight;
+use crate::status::Report;
+
+const DAY: i64 = 86_400;
+
+pub(super) fn judge(findings: &mut Findings, node: &NodeFacts, report: Option<&Report>, now: i64) {
+    token(findings, node, now);
+    for hidden in report.into_iter().flat_map(|report| &report.hidden) {
+        let text = format!("the token does not show {}: {}", hidden.what, hidden.reason);
+        findings.warning(Part::Token, text, "add the permission to a policy of the token, or use another token");
+    }
+    dns(findings, node);
+}
+
+fn token(findings: &mut Findings, node: &NodeFacts, now: i64) {
+    let source = node.token_source.as_deref();
+    match (&node.token, source) {
+        (Sight::Denied(reason) | Sight::Failed(reason), _) if reason.contains("ACL support disabled") => {
+            findings.ok(Part::Token, "access control is off: every request may do everything");
+        }
+        (Sight::Seen { .. }, None) => findings.warning(
+            Part::Token,
+            "no token is set: requests have the permissions of the anonymous token",
+            "set CONSUL_HTTP_TOKEN or -token-file",
+        ),
+        (Sight::Seen { value, .. }, Some(source)) => {
+            let accessor = value["AccessorID"].as_str().unwrap_or_default();
+            let end = value["ExpirationTime"].as_str().and_then(parse_timestamp);
+            let end = end.map(|end| i64::try_from(end.as_secs()).unwrap_or(i64::MAX));
+            match end.map(|end| end - now) {
+                Some(left) if left < DAY => findings.warning(
+                    Part::Token,
+                    format!("the token {accessor} (set by {source}) expires in {} minutes", left / 60),
+                    "log in again, or create a new token: callboard acl token create",
+                ),
+                _ => findings.ok(Part::Token, format!("the token {accessor} (set by {source}) is valid")),
+            }
+        }
+        (Sight::Denied(reason), Some(source)) => findings.failed(
+            Part::Token,
+            format!("the token set by {source} is not accepted: {reason}"),
+            "it expired, was deleted, or belongs to another cluster: set a valid one",
+        ),
+        (Sight::Denied(reason), None) => findings.failed(
+            Part::Token,
+            format!("no token is set, and one is needed: {reason}"),
+            "set CONSUL_HTTP_TOKEN or -token-file",
+        ),
+        (Sight::Failed(reason), _) => {
+            findings.warning(Part::Token, format!("the token cannot be read: {reason}"), "see Cluster below");
+        }
+    }
+}
+
+fn dns(findings: &mut Findings, node: &NodeFacts) {
+    let name = format!("consul.service.{}", node.domain());
+    match &node.dns {
+        None if node.own.value().is_none() => {
+            findings.skipped(Part::Dns, "the token may not read the port of the DNS server");
+        }
+        None => findings.skipped(Part::Dns, "the node has no DNS server, or is reached over a Unix socket"),
+        Some((port, Err(reason))) => findings.failed(
+            Part::Dns,
+            format!("the DNS server on port {port} does not answer: {reason}"),
+            "open the port (UDP and TCP); a server that listens only on loopback needs addresses.dns or client_addr",
+        ),
+        Some((port, Ok(Reply::Addresses(count)))) if *count > 0 => {
+            findings.ok(Part::Dns, format!("the DNS server on port {port} answers for {name}"));
+        }
+        Some((port, Ok(reply))) => {
+            let answer = match reply {
+                Reply::Refused(code) => code.clone(),
+                Reply::Addresses(_) => "no address".to_owned(),
+            };
+            findings.failed(
+                Part::Dns,
+                format!("the DNS server on port {port} answers {name} with: {answer}"),
+                "DNS reads with the node's default token, which needs node:read and service:read: \
+                 callboard acl set-agent-token default TOKEN",
+            );
+        }
+    }
+}

@@ -1,0 +1,107 @@
+//! Judges leader, quorum and gossip.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::doctor::finding::{Findings, Part};
+use crate::doctor::server::ServerFacts;
+use crate::problem::{Area, Problem, Severity};
+use crate::status::{Member, Report};
+
+pub(super) fn judge(findings: &mut Findings, report: &Report, servers: &[ServerFacts]) {
+    if let Some(leader) = &report.leader {
+        let voters = &report.voters;
+        let alive = voters.alive.map(|alive| format!("; {alive} of {} voters are alive", voters.known));
+        findings.ok(Part::Cluster, format!("the leader is {leader}{}", alive.unwrap_or_default()));
+    }
+    for problem in report.problems.iter().filter(|problem| problem.area == Area::Cluster) {
+        add(findings, Part::Cluster, problem);
+    }
+    for problem in report.problems.iter().filter(|problem| problem.area == Area::Mesh) {
+        add(findings, Part::Tls, problem);
+    }
+    let critical = report
+        .problems
+        .iter()
+        .filter(|problem| problem.area == Area::Services && problem.severity == Severity::Critical);
+    match critical.count() {
+        0 => {}
+        count => findings.warning(
+            Part::Cluster,
+            format!("{count} critical problems of services and checks"),
+            "callboard status lists them; callboard doctor SERVICE examines one",
+        ),
+    }
+    let releases: BTreeSet<&str> =
+        report.servers.iter().map(|server| server.release.as_str()).filter(|release| !release.is_empty()).collect();
+    if releases.len() > 1 {
+        let releases = releases.into_iter().collect::<Vec<_>>().join(", ");
+        let text = format!("the servers run different releases: {releases}");
+        findings.warning(Part::Cluster, text, "finish the upgrade, one server after the other");
+    }
+    let views: Vec<(&str, &Vec<Member>)> = servers
+        .iter()
+        .filter_map(|server| {
+            let members = server.answer.as_ref()?.as_ref().ok()?.members.value()?;
+            Some((server.address.authority(), members))
+        })
+        .collect();
+    compare(findings, &views);
+}
+
+fn add(findings: &mut Findings, part: Part, problem: &Problem) {
+    let text = format!("{}: {}", problem.subject, problem.text);
+    match problem.severity {
+        Severity::Critical => findings.failed(part, text, problem.remedy.as_str()),
+        Severity::Warning => findings.warning(part, text, problem.remedy.as_str()),
+    }
+}
+
+/// Compares how the nodes see the members. A member that only some of them reach has a port that is closed for the others.
+fn compare(findings: &mut Findings, views: &[(&str, &Vec<Member>)]) {
+    let Some(((first, reference), others)) = views.split_first() else { return };
+    let known = statuses(reference);
+    let mut agree = !others.is_empty();
+    for (other, members) in others {
+        let theirs = statuses(members);
+        if known.keys().all(|id| !theirs.contains_key(id)) {
+            agree = false;
+            findings.failed(
+                Part::Cluster,
+                format!("{first} and {other} belong to different clusters"),
+                "callboard join makes them one, if neither has data that is needed",
+            );
+            continue;
+        }
+        let ids: BTreeSet<&str> = known.keys().chain(theirs.keys()).copied().collect();
+        for id in ids {
+            let status = |view: &Statuses<'_>| view.get(id).map_or("unknown", |(_, status)| status);
+            let (ours, theirs_say) = (status(&known), status(&theirs));
+            if ours != theirs_say {
+                agree = false;
+                let name = known.get(id).or_else(|| theirs.get(id)).map_or(id, |(name, _)| name);
+                findings.warning(
+                    Part::Cluster,
+                    format!("{name} is {ours} for {first}, but {theirs_say} for {other}"),
+                    "open the gossip port (8301, TCP and UDP) between all nodes",
+                );
+            }
+        }
+    }
+    if agree {
+        findings.ok(Part::Cluster, format!("{} nodes see the same members", views.len()));
+    }
+}
+
+/// Name and status of each member by its id.
+type Statuses<'a> = BTreeMap<&'a str, (&'a str, &'static str)>;
+
+fn statuses(members: &[Member]) -> Statuses<'_> {
+    // Nodes of different clusters can have the same name.
+    members
+        .iter()
+        .map(|member| {
+            let id = member.tags.get("id").unwrap_or(&member.name);
+            (id.as_str(), (member.name.as_str(), member.status_word()))
+        })
+        .collect()
+}

@@ -1,0 +1,111 @@
+//! Judges a named service.
+
+use std::collections::BTreeMap;
+use std::io::{self, ErrorKind};
+use std::net::IpAddr;
+
+use callboard_proto::CheckStatus;
+use callboard_proto::check::AggregatedStatus;
+
+use crate::check_output::first_line;
+use crate::doctor::dns::Reply;
+use crate::doctor::finding::{Findings, Part};
+use crate::doctor::server::reason;
+use crate::doctor::service::{Instance, ServiceFacts};
+use crate::sight::Sight;
+
+pub(super) fn judge(findings: &mut Findings, service: &ServiceFacts) {
+    let name = &service.name;
+    let instances = match &service.instances {
+        Sight::Seen { value, .. } => value,
+        Sight::Denied(reason) | Sight::Failed(reason) => {
+            return findings.failed(
+                Part::Service,
+                format!("the instances of {name} cannot be read: {reason}"),
+                format!("the token needs service:read on {name}, and node:read"),
+            );
+        }
+    };
+    if instances.is_empty() {
+        let remedy = match &service.near {
+            Some(near) => format!("did you mean {near}?"),
+            None => format!("register one: callboard services register -name {name} -port PORT"),
+        };
+        return findings.failed(Part::Service, format!("{name} has no instance"), remedy);
+    }
+    if let Err(reason) = &service.rules {
+        findings.failed(
+            Part::Service,
+            format!("the rules of {name} cannot be followed: {reason}"),
+            "clients keep the last valid rules; correct the config entry: callboard config write FILE",
+        );
+    }
+    let open = instances.iter().filter(|instance| matches!(instance.connected, Some(Ok(())))).count();
+    if open > 0 {
+        findings.ok(Part::Service, format!("{open} of {} instances accept connections from here", instances.len()));
+    }
+    instances.iter().for_each(|found| instance(findings, found));
+    duplicates(findings, instances);
+    let usable = instances.iter().any(|instance| is_usable(instance.entry.status()));
+    if usable && matches!(service.dns, Some(Ok(Reply::Refused(_) | Reply::Addresses(0)))) {
+        findings.failed(
+            Part::Service,
+            format!("DNS has no address for {name}, although an instance is healthy"),
+            format!("the node's default token needs service:read on {name}, and node:read"),
+        );
+    }
+}
+
+fn is_usable(status: AggregatedStatus) -> bool {
+    matches!(status, AggregatedStatus::Status(CheckStatus::Passing | CheckStatus::Warning))
+}
+
+fn instance(findings: &mut Findings, instance: &Instance) {
+    let Instance { entry, address, connected } = instance;
+    let label = format!("{} on {} at {address}", entry.service.id, entry.node.node);
+    let is_loopback = |text: &str| text == "localhost" || text.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
+    if is_loopback(&entry.service.address) && !is_loopback(&entry.node.address) {
+        findings.warning(
+            Part::Service,
+            format!("{label}: only its own host reaches this address"),
+            "register the address that callers can use (Address)",
+        );
+    }
+    match connected {
+        // Its checks fail for the same reason.
+        Some(Err(error)) => {
+            return findings.failed(Part::Service, format!("{label}: {}", reason(error)), remedy(error));
+        }
+        None if entry.service.port == 0 => findings.skipped(Part::Service, format!("{label}: it has no port")),
+        None => findings.skipped(Part::Service, format!("{label}: not tried, because there are so many")),
+        Some(Ok(())) => {}
+    }
+    if entry.status() == AggregatedStatus::Maintenance {
+        let remedy = format!("callboard maint -disable -service {}, at {}", entry.service.id, entry.node.node);
+        return findings.warning(Part::Service, format!("{label}: in maintenance, so it is not called"), remedy);
+    }
+    for check in entry.checks.iter().filter(|check| check.status == CheckStatus::Critical) {
+        let text = format!("{label}: check {} is critical: {}", check.name, first_line(&check.output));
+        findings.failed(Part::Service, text, "look at the log of the application, or correct the check");
+    }
+}
+
+fn remedy(error: &io::Error) -> &'static str {
+    match error.kind() {
+        ErrorKind::ConnectionRefused => "nothing listens there: start the application, or correct the registered port",
+        ErrorKind::TimedOut => "a firewall drops the packets, or the address is not routed: open the port for callers",
+        _ => "register the address that callers can use (Address)",
+    }
+}
+
+/// Instances that share an address: one of them was probably registered again under another id.
+fn duplicates(findings: &mut Findings, instances: &[Instance]) {
+    let mut by_address: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for instance in instances.iter().filter(|instance| instance.entry.service.port > 0) {
+        by_address.entry(&instance.address).or_default().push(instance.entry.service.id.as_str());
+    }
+    for (address, ids) in by_address.iter().filter(|(_, ids)| ids.len() > 1) {
+        let text = format!("{} have the same address {address}, which gets the calls of all", ids.join(", "));
+        findings.warning(Part::Service, text, "deregister the old ones: callboard services deregister -id ID");
+    }
+}

@@ -1,0 +1,79 @@
+//! The node that answers: its token, its services and its resources, as far as its API shows them.
+
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+
+use super::dns;
+use crate::client::{Api, ClientFlags, Target};
+use crate::error::Failure;
+use crate::sight::Sight;
+
+/// What the node showed.
+#[derive(Debug)]
+pub(super) struct NodeFacts {
+    /// Its settings and statistics.
+    pub(super) own: Sight<Value>,
+    /// What sets the token; none without one.
+    pub(super) token_source: Option<String>,
+    /// The token.
+    pub(super) token: Sight<Value>,
+    /// The services that were registered with its agent, by id.
+    pub(super) registered: Sight<BTreeMap<String, Value>>,
+    /// The node with its services in the registry.
+    pub(super) catalogued: Option<Sight<Value>>,
+    /// Memory and disk of its host.
+    pub(super) host: Sight<Value>,
+    /// Its metrics as Prometheus text.
+    pub(super) metrics: Option<String>,
+    /// What its DNS server answers for its own service; none if it has no DNS server, or its port is unknown.
+    pub(super) dns: Option<(u16, Result<dns::Reply, String>)>,
+}
+
+impl NodeFacts {
+    /// A setting of the node.
+    pub(super) fn setting(&self, name: &str) -> Option<&Value> {
+        self.own.value().map(|own| &own["DebugConfig"][name]).filter(|value| !value.is_null())
+    }
+
+    /// The domain of its DNS server.
+    pub(super) fn domain(&self) -> &str {
+        self.setting("DNSDomain").and_then(Value::as_str).unwrap_or("consul").trim_end_matches('.')
+    }
+}
+
+/// Reads the facts.
+///
+/// # Errors
+/// If the node cannot be reached any more.
+pub(super) async fn examine(flags: &ClientFlags, api: &Api, host: Option<&str>) -> Result<NodeFacts, Failure> {
+    let (own, token, registered, host_info) = tokio::try_join!(
+        api.look::<Value>(Target::new("/v1/agent/self")),
+        api.look(Target::new("/v1/acl/token/self")),
+        api.look(Target::new("/v1/agent/services")),
+        api.look(Target::new("/v1/agent/host")),
+    )?;
+    let name = own.value().and_then(|own| own["Config"]["NodeName"].as_str()).map(str::to_owned);
+    let catalogued = match &name {
+        Some(name) => Some(api.look(Target::of("/v1/catalog/node/", name)).await?),
+        None => None,
+    };
+    let metrics = api.get("reading the metrics", Target::new("/metrics")).await;
+    let mut facts = NodeFacts {
+        own,
+        token_source: flags.token_source(),
+        token,
+        registered,
+        catalogued,
+        host: host_info,
+        // A node that does not show them is not at fault.
+        metrics: metrics.ok().map(|answer| String::from_utf8_lossy(&answer.body).into_owned()),
+        dns: None,
+    };
+    let port = facts.setting("DNSPort").and_then(Value::as_i64).and_then(|port| u16::try_from(port).ok());
+    if let (Some(host), Some(port)) = (host, port.filter(|port| *port > 0)) {
+        let question = format!("consul.service.{}.", facts.domain());
+        facts.dns = Some((port, dns::ask(host, port, &question).await));
+    }
+    Ok(facts)
+}

@@ -1,0 +1,64 @@
+//! Prints the findings for people.
+
+use super::finding::{Findings, Outcome, Part};
+use crate::terminal::{Terminal, Tone};
+
+/// Where texts begin.
+const INDENT: usize = 8;
+
+/// The findings as text, by part.
+pub(super) fn screen(findings: &Findings, terminal: &Terminal) -> String {
+    let mut out = String::new();
+    let mut last = None;
+    for (place, finding) in findings.0.iter().enumerate() {
+        if last != Some(finding.part) {
+            let gap = if last.is_some() { "\n" } else { "" };
+            out.push_str(&format!("{gap}{}\n", terminal.paint(Tone::Strong, title(finding.part))));
+            last = Some(finding.part);
+        }
+        let (tone, word) = match finding.outcome {
+            Outcome::Ok => (Tone::Good, "ok"),
+            Outcome::Skipped => (Tone::Faint, "skip"),
+            Outcome::Warning => (Tone::Warning, "warn"),
+            Outcome::Failed => (Tone::Bad, "fail"),
+        };
+        let gap = " ".repeat(INDENT - 2 - word.len());
+        out.push_str(&format!("  {}{gap}{}\n", terminal.paint(tone, word), terminal.wrap(INDENT, &finding.text)));
+        // Findings with the same remedy are often many.
+        let is_repeated = findings.0.get(place + 1).is_some_and(|next| next.remedy == finding.remedy);
+        if !finding.remedy.is_empty() && !is_repeated {
+            let remedy = terminal.wrap(INDENT + 4, &finding.remedy);
+            out.push_str(&format!("{}{} {remedy}\n", " ".repeat(INDENT), terminal.paint(Tone::Strong, "do:")));
+        }
+    }
+    let counted = |outcome, one: &str, several: &str| match findings.count(outcome) {
+        0 => None,
+        1 => Some(format!("1 {one}")),
+        count => Some(format!("{count} {several}")),
+    };
+    let failures = counted(Outcome::Failed, "failure", "failures");
+    let warnings = counted(Outcome::Warning, "warning", "warnings");
+    let tone = match (&failures, &warnings) {
+        (Some(_), _) => Tone::Bad,
+        (None, Some(_)) => Tone::Warning,
+        (None, None) => Tone::Good,
+    };
+    let counts: Vec<String> = failures.into_iter().chain(warnings).collect();
+    let verdict = if counts.is_empty() { "no problem found".to_owned() } else { counts.join(", ") };
+    out.push_str(&format!("\n{}\n", terminal.paint(tone, &verdict)));
+    out
+}
+
+fn title(part: Part) -> &'static str {
+    match part {
+        Part::Connection => "Connection",
+        Part::Tls => "TLS",
+        Part::Clock => "Clock",
+        Part::Token => "Token",
+        Part::Dns => "DNS",
+        Part::Cluster => "Cluster",
+        Part::Node => "Node",
+        Part::Calls => "Calls",
+        Part::Service => "Service",
+    }
+}

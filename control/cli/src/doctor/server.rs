@@ -1,0 +1,129 @@
+//! One address of the API: whether a program listens there, what it speaks, its certificate and its clock.
+
+use std::io;
+use std::time::{Duration, SystemTime};
+
+use bytes::Bytes;
+use callboard::http::Address;
+use http::Method;
+use time::{Date, Month, OffsetDateTime};
+use tokio::net::{TcpStream, UnixStream};
+
+use crate::certificate::{Certificate, presented};
+use crate::client::{ClientFlags, Target, decode, success};
+use crate::error::Failure;
+use crate::sight::Sight;
+use crate::status::Member;
+
+/// How long a connection may take.
+const CONNECT_MAX: Duration = Duration::from_secs(3);
+/// How long an answer may take.
+const ANSWER_MAX: Duration = Duration::from_secs(5);
+
+/// What one address of the API showed.
+#[derive(Debug)]
+pub(super) struct ServerFacts {
+    /// The address as configured.
+    pub(super) address: Address,
+    /// How long opening a connection took, or why there is none.
+    pub(super) connected: Result<Duration, io::Error>,
+    /// The certificate, or why there is no TLS; none if the address is neither `https://` nor refuses HTTP.
+    pub(super) certificate: Option<Result<Certificate, String>>,
+    /// The answer to a request; none if there is no connection.
+    pub(super) answer: Option<Result<Answer, Failure>>,
+}
+
+/// What an answer showed.
+#[derive(Debug)]
+pub(super) struct Answer {
+    /// How far its clock is ahead of the one of this machine, in seconds; none if it does not send its time.
+    pub(super) clock_ahead: Option<i64>,
+    /// The members that it knows.
+    pub(super) members: Sight<Vec<Member>>,
+}
+
+/// Examines one address.
+pub(super) async fn examine(flags: &ClientFlags, address: &Address) -> ServerFacts {
+    let start = tokio::time::Instant::now();
+    let connected = connect(address).await.map(|()| start.elapsed());
+    let mut facts = ServerFacts { address: address.clone(), connected, certificate: None, answer: None };
+    if facts.connected.is_err() {
+        return facts;
+    }
+    let flags = flags.at(address);
+    let answer = answer(&flags).await;
+    // A port that refuses HTTP may expect TLS.
+    if address.is_https() || answer.is_err() && !address.is_unix() {
+        facts.certificate = Some(presented(&flags.settings_or_env(), address).await);
+    }
+    facts.answer = Some(answer);
+    facts
+}
+
+/// Opens a connection and closes it.
+pub(super) async fn connect(address: &Address) -> io::Result<()> {
+    let opened = async {
+        match address.authority().strip_prefix("unix:") {
+            Some(path) => UnixStream::connect(path).await.map(drop),
+            None => TcpStream::connect(address.authority()).await.map(drop),
+        }
+    };
+    tokio::time::timeout(CONNECT_MAX, opened).await.unwrap_or_else(|elapsed| Err(elapsed.into()))
+}
+
+/// Why there is no connection, without the number of the error.
+pub(super) fn reason(error: &io::Error) -> String {
+    let text = error.to_string();
+    text.split(" (os error").next().unwrap_or_default().to_lowercase()
+}
+
+async fn answer(flags: &ClientFlags) -> Result<Answer, Failure> {
+    let api = flags.api()?;
+    let sent = SystemTime::now();
+    let answer = api.client.request_within(Method::GET, "/v1/status/leader", Bytes::new(), ANSWER_MAX).await?;
+    let answer = success("reading the leader", answer)?;
+    // Another program may answer every request.
+    let _: String = decode("this is no agent", &answer)?;
+    let clock_ahead = answer.header("date").and_then(seconds).map(|theirs| ahead(theirs, sent, SystemTime::now()));
+    Ok(Answer { clock_ahead, members: api.look(Target::new("/v1/agent/members")).await? })
+}
+
+/// How far a clock is ahead. Its time was read between two times of this clock, and is cut to a second.
+fn ahead(theirs: i64, sent: SystemTime, received: SystemTime) -> i64 {
+    let seconds = |time: SystemTime| {
+        let since = time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+        i64::try_from(since.as_secs()).unwrap_or(i64::MAX)
+    };
+    let (first, last) = (seconds(sent), seconds(received));
+    if theirs < first { theirs - first } else { (theirs - last).max(0) }
+}
+
+/// The seconds since 1970 of a date such as `Sun, 06 Nov 1994 08:49:37 GMT` (RFC 9110, section 5.6.7).
+fn seconds(text: &str) -> Option<i64> {
+    const MONTHS: [&str; 12] = ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
+    let mut words = text.split_once(", ")?.1.split(' ');
+    let day = words.next()?.parse().ok()?;
+    let month = words.next()?;
+    let month = u8::try_from(MONTHS.iter().position(|name| *name == month)? + 1).ok()?;
+    let date = Date::from_calendar_date(words.next()?.parse().ok()?, Month::try_from(month).ok()?, day).ok()?;
+    let mut clock = words.next()?.split(':').map(str::parse::<u8>);
+    let (hour, minute, second) = (clock.next()?.ok()?, clock.next()?.ok()?, clock.next()?.ok()?);
+    let time = date.with_hms(hour, minute, second).ok()?;
+    Some(OffsetDateTime::unix_timestamp(time.assume_utc()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_time_of_a_server_is_compared() {
+        assert_eq!(seconds("Sun, 06 Nov 1994 08:49:37 GMT"), Some(784_111_777));
+        for wrong in ["", "now", "Sun, 06 Nov 1994", "Sun, 31 Feb 1994 08:49:37 GMT", "Sun, 06 Nov 1994 08:49 GMT"] {
+            assert_eq!(seconds(wrong), None, "{wrong}");
+        }
+        let at = |seconds| SystemTime::UNIX_EPOCH + Duration::from_secs(seconds);
+        assert_eq!((ahead(100, at(100), at(102)), ahead(101, at(100), at(102))), (0, 0));
+        assert_eq!((ahead(90, at(100), at(102)), ahead(112, at(100), at(102))), (-10, 10));
+    }
+}

@@ -1,0 +1,230 @@
+//! `exec`: runs a command on other nodes and prints its output.
+//!
+//! The protocol is Consul's (see `callboard_node::exec`): a job held by a session, an event that announces it, and keys with the
+//! results, which are read with blocking queries. When this command ends, the session ends, and with it the remote
+//! programs.
+
+use std::time::Duration;
+
+use callboard::client::{KvPut, KvRemove};
+use callboard::lock::{Session, SessionSettings};
+use callboard_node::event::EventFilter;
+use callboard_node::exec::{Job, JobCall, JobKeys, PREFIX, Part};
+use callboard_proto::api::event::{self, UserEvent};
+use callboard_proto::api::kv::Base64;
+use callboard_proto::api::query::ReadOptions;
+use callboard_proto::session::SessionBehavior;
+use clap::Args;
+use tokio::signal::unix::SignalKind;
+use tokio::time::{Instant, sleep_until};
+
+use super::results::{Lines, News, Tally, Tree};
+use crate::client::{Api, ClientFlags, Target};
+use crate::error::{CommandResult, Failure, Kind};
+use crate::flags::{ShellFlag, listen, time};
+use crate::input::data;
+use crate::output::{print_note, write_if_read};
+
+/// The exit code if the command failed on a node or did not exit.
+const FAILED_THERE: u8 = 2;
+/// How long the session, and with it the remote programs, outlives this command.
+const TTL: Duration = Duration::from_secs(15);
+
+/// Run a command on other nodes
+#[derive(Debug, Args)]
+pub(crate) struct Exec {
+    /// Run only on nodes whose name matches this regular expression
+    #[arg(long, default_value = "")]
+    node: String,
+    /// Run only on nodes with a service that matches this regular expression
+    #[arg(long, default_value = "")]
+    service: String,
+    /// Run only on nodes whose matching service has a tag that matches this regular expression
+    #[arg(long, default_value = "")]
+    tag: String,
+    /// Prefix of the keys for the job and its results
+    #[arg(long, default_value = PREFIX)]
+    prefix: String,
+    #[command(flatten)]
+    shell: ShellFlag,
+    /// Stop after this time without any response from a node, for example 5s
+    #[arg(long, value_name = "TIME", default_value = "1s")]
+    wait: String,
+    /// Time for the job to reach all servers before the event is fired, for example 500ms
+    #[arg(long, value_name = "TIME", default_value = "200ms")]
+    wait_repl: String,
+    /// Print progress messages
+    #[arg(long)]
+    verbose: bool,
+    #[command(flatten)]
+    client: ClientFlags,
+    /// Command to run; `-` alone reads a script from standard input
+    #[arg(required = true, trailing_var_arg = true, allow_hyphen_values = true)]
+    program: Vec<String>,
+}
+
+impl Exec {
+    /// The job to run.
+    fn job(&self) -> Result<Job, Failure> {
+        let by_shell = self.shell.by_shell()?;
+        let wait = i64::try_from(time("-wait", &self.wait)?.as_nanos()).unwrap_or(i64::MAX);
+        let job = Job { wait, ..Job::default() };
+        if self.program == ["-"] {
+            let script = data("-")?;
+            return match script.is_empty() {
+                true => Err(Failure::usage("no command given: standard input is empty")),
+                false => Ok(Job { script: Base64(script), ..job }),
+            };
+        }
+        Ok(match by_shell {
+            true => Job { command: self.program.join(" "), ..job },
+            false => Job { args: self.program.clone(), ..job },
+        })
+    }
+
+    /// Checks that the filters are valid.
+    fn validate(&self) -> Result<(), Failure> {
+        let (node_filter, service_filter, tag_filter) = (self.node.clone(), self.service.clone(), self.tag.clone());
+        let event = UserEvent { node_filter, service_filter, tag_filter, ..UserEvent::default() };
+        EventFilter::of(&event).map(drop).map_err(|error| Failure::usage(error.to_string()))
+    }
+}
+
+/// Runs the command, prints its output, and deletes its keys.
+pub(crate) async fn run(exec: Exec) -> CommandResult {
+    exec.validate()?;
+    let job = exec.job()?;
+    let (wait, replication) = (time("-wait", &exec.wait)?, time("-wait-repl", &exec.wait_repl)?);
+    let api = exec.client.api()?;
+    let (mut terminate, mut interrupt) = (listen(SignalKind::terminate())?, listen(SignalKind::interrupt())?);
+    let settings = SessionSettings {
+        name: "Remote Exec".to_owned(),
+        ttl: TTL,
+        lock_delay: Duration::ZERO,
+        behavior: SessionBehavior::Delete,
+        ..SessionSettings::default()
+    };
+    let session = api.client.session(&settings).await?;
+    let call = JobCall { prefix: exec.prefix.clone(), session: session.id().to_owned(), ..JobCall::default() };
+    let remote = RemoteJob { api: &api, call: &call, keys: call.keys(), verbose: exec.verbose };
+    remote.print_step(&format!("Session: {}", session.id()));
+    let ended = tokio::select! {
+        ended = remote.ask(&exec, &job, wait, replication) => ended,
+        lost = session.lost() => Err(Failure::new(Kind::Conflict, format!("Session lost ({lost:?}) while the command was running"))),
+        _ = terminate.recv() => Err(Failure::new(Kind::Failed, "interrupted while the command was running")),
+        _ = interrupt.recv() => Err(Failure::new(Kind::Failed, "interrupted while the command was running")),
+    };
+    let cleared = remote.clear(session).await;
+    api.client.shutdown().await;
+    match cleared {
+        // Report the first error.
+        Err(failure) if ended.is_ok() => Err(failure),
+        _ => ended,
+    }
+}
+
+/// A running request.
+struct RemoteJob<'a> {
+    api: &'a Api,
+    call: &'a JobCall,
+    keys: JobKeys,
+    verbose: bool,
+}
+
+impl RemoteJob<'_> {
+    fn print_step(&self, text: &str) {
+        if self.verbose {
+            print_note(text);
+        }
+    }
+
+    /// Writes the job, fires the event, and follows the results until the nodes are silent.
+    async fn ask(&self, exec: &Exec, job: &Job, wait: Duration, replication: Duration) -> CommandResult {
+        let json = |error| Failure::caused_by(Kind::Failed, "writing JSON", &error);
+        let how = KvPut { acquire: Some(self.call.session.clone()), ..KvPut::default() };
+        let job = serde_json::to_vec(job).map_err(json)?;
+        let call = serde_json::to_vec(&self.call.clone().with_digest(&job)).map_err(json)?;
+        if !self.api.client.kv_put(&self.keys.job(), job, &how).await? {
+            return Err(Failure::new(Kind::Conflict, format!("another session holds {}", self.keys.job())));
+        }
+        tokio::time::sleep(replication).await;
+        let target = Target::of("/v1/event/fire/", event::EXEC)
+            .maybe("node", Some(&exec.node))
+            .maybe("service", Some(&exec.service))
+            .maybe("tag", Some(&exec.tag));
+        self.api.put("Error firing event", target, call).await?;
+        self.print_step("Event fired; waiting for nodes");
+        let (tally, mut lines) = (&mut Tally::default(), Lines::default());
+        let started = Instant::now();
+        let followed = self.follow(wait, tally, &mut lines).await;
+        if !write_if_read(&lines.unfinished_lines())? || !followed? {
+            return Ok(0);
+        }
+        print_note(tally.to_string());
+        self.print_step(&format!("Completed in {:.2} seconds", started.elapsed().as_secs_f64()));
+        Ok(if tally.is_well() { 0 } else { FAILED_THERE })
+    }
+
+    /// Prints results until the nodes are silent. Returns whether the output is still being read.
+    async fn follow(&self, wait: Duration, tally: &mut Tally, lines: &mut Lines) -> Result<bool, Failure> {
+        let (client, folder) = (&self.api.client, self.keys.folder());
+        let mut tree = Tree::new(self.keys.clone());
+        let mut options = ReadOptions::default();
+        let mut quiet = Instant::now() + wait;
+        loop {
+            let read = tokio::select! {
+                read = client.kv_keys(folder, None, &options) => read?,
+                () = sleep_until(quiet) => return Ok(true),
+            };
+            // A lower index means that the registry was restored: read from the start.
+            let went_back = options.index.is_some_and(|index| read.meta.index < index);
+            options.index = (!went_back).then_some(read.meta.index);
+            let news = tree.new_results(&read.value);
+            for news in &news {
+                if !write_if_read(&self.process(news, tally, lines).await?)? {
+                    return Ok(false);
+                }
+            }
+            if !news.is_empty() {
+                quiet = Instant::now() + tally.silence_limit(wait);
+            }
+        }
+    }
+
+    /// Processes a new key and returns the output to print.
+    async fn process(&self, news: &News, tally: &mut Tally, lines: &mut Lines) -> Result<Vec<u8>, Failure> {
+        let node = &news.node;
+        if news.part == Part::Ack {
+            tally.acknowledged();
+            self.print_step(&format!("==> {node}: acknowledged event"));
+            return Ok(Vec::new());
+        }
+        let key = self.keys.key(node, news.part);
+        let Some(row) = self.api.client.kv_get(&key, &ReadOptions::default()).await?.value else {
+            // The key is deleted only with the session, whose end is reported elsewhere.
+            return Ok(Vec::new());
+        };
+        let unusable = |error: &dyn std::error::Error| {
+            Failure::caused_by(Kind::Failed, format!("{key} has an invalid value"), error)
+        };
+        let value = row.bytes().map_err(|error| unusable(&error))?;
+        if news.part != Part::Exit {
+            if value.is_empty() {
+                self.print_step(&format!("==> {node}: heartbeat received"));
+            }
+            return Ok(lines.push(node, &value));
+        }
+        let text = String::from_utf8_lossy(&value);
+        let code = text.trim().parse().map_err(|error: std::num::ParseIntError| unusable(&error))?;
+        tally.completed(code);
+        print_note(format!("==> {node}: finished with exit code {code}"));
+        Ok(lines.unfinished_line(node))
+    }
+
+    /// Ends the session, which deletes its keys, and deletes any others.
+    async fn clear(&self, session: Session) -> Result<(), Failure> {
+        session.end().await;
+        self.api.client.kv_delete(self.keys.folder(), KvRemove::Prefix).await?;
+        Ok(())
+    }
+}

@@ -1,0 +1,81 @@
+//! Where an agent serves xDS: the flag, the environment, or what the agent says about itself.
+
+use serde_json::Value;
+
+use crate::client::{Api, Target};
+use crate::error::{Failure, Kind};
+
+/// The gRPC port of an agent.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct GrpcAddress {
+    /// The host name or IP address.
+    pub(crate) host: String,
+    pub(crate) port: u16,
+    pub(crate) tls: bool,
+}
+
+impl GrpcAddress {
+    /// Parses `HOST:PORT`, with `http://` or `https://` in front if wanted.
+    fn parse(text: &str) -> Option<GrpcAddress> {
+        let (tls, rest) = match text.split_once("://") {
+            None => (false, text),
+            Some(("http" | "grpc", rest)) => (false, rest),
+            Some(("https" | "grpcs", rest)) => (true, rest),
+            Some(_) => return None,
+        };
+        let (host, port) = rest.trim_end_matches('/').rsplit_once(':')?;
+        let host = host.trim_start_matches('[').trim_end_matches(']');
+        (!host.is_empty()).then_some(GrpcAddress { host: host.to_owned(), port: port.parse().ok()?, tls })
+    }
+
+    /// `HOST:PORT`.
+    pub(crate) fn authority(&self) -> String {
+        match self.host.contains(':') {
+            true => format!("[{}]:{}", self.host, self.port),
+            false => format!("{}:{}", self.host, self.port),
+        }
+    }
+}
+
+/// Finds the gRPC port: `given`, `CALLBOARD_GRPC_ADDR`, `CONSUL_GRPC_ADDR`, or what the agent has open.
+pub(crate) async fn find(api: &Api, given: Option<&str>) -> Result<GrpcAddress, Failure> {
+    let variable = || ["CALLBOARD_GRPC_ADDR", "CONSUL_GRPC_ADDR"].iter().find_map(|name| std::env::var(name).ok());
+    let set = given.map(str::to_owned).or_else(variable).filter(|text| !text.is_empty());
+    if let Some(text) = set {
+        let wrong = || Failure::usage(format!("the gRPC address {text:?} is invalid; accepted: HOST:PORT"));
+        return GrpcAddress::parse(&text).ok_or_else(wrong);
+    }
+    let own: Value = api.json("Error querying the agent", Target::new("/v1/agent/self")).await?;
+    let port = |name: &str| own["xDS"]["Ports"][name].as_u64().and_then(|port| u16::try_from(port).ok());
+    let authority = api.client.servers().first().map(|server| server.authority().to_owned()).unwrap_or_default();
+    let host = match authority.rsplit_once(':') {
+        Some((host, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => host.trim_matches(['[', ']']),
+        // A Unix socket is on this host.
+        _ => "127.0.0.1",
+    };
+    let found = |port, tls| GrpcAddress { host: host.to_owned(), port, tls };
+    let plain = port("Plaintext").map(|port| found(port, false));
+    plain.or_else(|| port("TLS").map(|port| found(port, true))).ok_or_else(|| {
+        Failure::new(Kind::Failed, "the agent does not serve xDS")
+            .hint("set ports.grpc in its configuration, or -grpc-addr here for another agent")
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn addresses_are_read_as_people_write_them() {
+        let check = |text: &str, expected: Option<(&str, bool)>| {
+            let found = GrpcAddress::parse(text).map(|address| (address.authority(), address.tls));
+            assert_eq!(found, expected.map(|(authority, tls)| (authority.to_owned(), tls)), "{text}");
+        };
+        check("127.0.0.1:8502", Some(("127.0.0.1:8502", false)));
+        check("https://agent:8503/", Some(("agent:8503", true)));
+        check("[::1]:8502", Some(("[::1]:8502", false)));
+        for text in ["", "agent", ":8502", "unix:///x", "agent:x"] {
+            check(text, None);
+        }
+    }
+}

@@ -1,0 +1,56 @@
+//! Reads the input of a command: arguments, files and standard input. The size is bounded.
+
+use callboard_node::text::encoding::decode;
+
+use crate::error::{Failure, Kind};
+
+/// The largest accepted input, in bytes.
+const INPUT_MAX: u64 = 64 << 20;
+
+/// The data that an argument stands for: `@FILE` the file, `-` standard input, anything else itself.
+pub(crate) fn data(word: &str) -> Result<Vec<u8>, Failure> {
+    match word.strip_prefix('@') {
+        Some(path) => read_file(path),
+        None if word == "-" => read_all("standard input", std::io::stdin().lock()),
+        None => Ok(word.as_bytes().to_vec()),
+    }
+}
+
+/// Reads a text file, or standard input for `-`.
+pub(crate) fn file_text(path: &str) -> Result<String, Failure> {
+    text(path, if path == "-" { data(path)? } else { read_file(path)? })
+}
+
+/// The text that an argument stands for, as with [`data`].
+pub(crate) fn argument_text(word: &str) -> Result<String, Failure> {
+    text(if word.starts_with('@') || word == "-" { word } else { "the argument" }, data(word)?)
+}
+
+fn text(what: &str, bytes: Vec<u8>) -> Result<String, Failure> {
+    decode(bytes).map_err(|error| Failure::caused_by(Kind::Usage, format!("reading {what}"), &error))
+}
+
+fn read_file(path: &str) -> Result<Vec<u8>, Failure> {
+    let failed = |error| Failure::caused_by(Kind::Usage, format!("reading {path}"), &error);
+    let file = std::fs::File::open(path).map_err(failed)?;
+    // Refuse a large file before it is read. A pipe has no length.
+    if file.metadata().map_err(failed)?.len() > INPUT_MAX {
+        return Err(too_long(path));
+    }
+    read_all(path, file)
+}
+
+fn read_all(what: &str, from: impl std::io::Read) -> Result<Vec<u8>, Failure> {
+    let mut bytes = Vec::new();
+    let mut from = std::io::Read::take(from, INPUT_MAX + 1);
+    let read = std::io::Read::read_to_end(&mut from, &mut bytes);
+    read.map_err(|error| Failure::caused_by(Kind::Failed, format!("reading {what}"), &error))?;
+    if bytes.len() as u64 > INPUT_MAX {
+        return Err(too_long(what));
+    }
+    Ok(bytes)
+}
+
+fn too_long(what: &str) -> Failure {
+    Failure::usage(format!("{what} is longer than {INPUT_MAX} bytes"))
+}

@@ -1,0 +1,125 @@
+//! Makes, ends and lists operators' decisions, which outlast the registrations of an instance or a node.
+
+use std::fmt;
+
+use clap::Args;
+use http::{Method, StatusCode};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::view::Layout;
+use crate::client::{Api, PATIENCE, Target, decode, success};
+use crate::error::{CommandResult, Failure};
+use crate::flags::{ListFlag, time};
+use crate::output::print_note;
+
+const PATH: &str = "/v1/decisions";
+/// How the response to an unknown path begins.
+const NO_ROUTE: &[u8] = b"Invalid URL path";
+
+const DECISIONS: Layout = Layout {
+    what: "decisions",
+    key: &["ID", "Node"],
+    columns: &["ID", "Node", "Service", "Registered", "Weight", "Maintenance"],
+    wide: &["Warning", "Retention"],
+};
+
+/// How long a decision lasts without its subject.
+#[derive(Debug, Args)]
+pub(crate) struct Expiry {
+    /// End all decisions about it when it has been deregistered this long
+    #[arg(long, value_name = "TIME", default_value = "24h", value_parser = positive_time)]
+    forget_after: String,
+}
+
+impl fmt::Display for Expiry {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.forget_after)
+    }
+}
+
+fn positive_time(text: &str) -> Result<String, &'static str> {
+    match time("-forget-after", text) {
+        Ok(time) if !time.is_zero() => Ok(text.to_owned()),
+        _ => Err("accepted: a positive time, for example 2h"),
+    }
+}
+
+/// A kind of decision.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum About {
+    Maintenance,
+    Weight,
+}
+
+/// What operators decided about an instance or a node.
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct Decision {
+    pub(super) node: String,
+    /// Empty for the node itself.
+    #[serde(rename = "ServiceID")]
+    pub(super) instance: String,
+    service_name: String,
+    maintenance: Option<String>,
+    weight: Option<u16>,
+    warning_weight: Option<u16>,
+    registered: bool,
+    forget_after: String,
+}
+
+impl About {
+    /// The path of this decision about an instance, or about the node if `instance` is empty.
+    pub(super) fn target(self, node: &str, instance: &str) -> Target {
+        let kind = match self {
+            About::Maintenance => "maintenance",
+            About::Weight => "weight",
+        };
+        Target::of(&format!("{PATH}/{kind}/"), node).maybe("instance", Some(instance))
+    }
+}
+
+/// Stores a decision. Returns false, after a warning, while the cluster has nodes of a release without decisions.
+pub(super) async fn make(api: &Api, doing: &str, target: Target, expiry: &Expiry) -> Result<bool, Failure> {
+    let is_stored = send(api, doing, Method::PUT, target.parameter("forget-after", expiry)).await?;
+    if !is_stored {
+        print_note(
+            "warning: the servers or the contacted agent are not all upgraded, so the change ends with the next registration",
+        );
+    }
+    Ok(is_stored)
+}
+
+/// Ends a decision. Returns whether there was one.
+pub(super) async fn end(api: &Api, doing: &str, target: Target) -> Result<bool, Failure> {
+    send(api, doing, Method::DELETE, target).await
+}
+
+async fn send(api: &Api, doing: &str, method: Method, target: Target) -> Result<bool, Failure> {
+    let response = api.ask(method, target, "", PATIENCE).await?;
+    match response.status {
+        StatusCode::CONFLICT => Ok(false),
+        StatusCode::NOT_FOUND if response.body.starts_with(NO_ROUTE) => Ok(false),
+        _ => decode(doing, &success(doing, response)?),
+    }
+}
+
+/// The decisions about instances with this id that are not registered; about such nodes if it is empty.
+pub(super) async fn of_deregistered(api: &Api, instance: &str) -> Result<Vec<Decision>, Failure> {
+    // A release without the route has no decisions.
+    let all: Option<Vec<Decision>> = api.json_if("reading the decisions", Target::new(PATH)).await?;
+    Ok(all.into_iter().flatten().filter(|row| !row.registered && row.instance == instance).collect())
+}
+
+/// Prints all decisions.
+pub(super) async fn list(api: &Api, shape: &ListFlag) -> CommandResult {
+    let all: Vec<Decision> = api.json("reading the decisions", Target::new(PATH)).await?;
+    let row = |row: &Decision| {
+        json!({
+            "ID": row.instance, "Node": row.node, "Service": row.service_name, "Registered": row.registered,
+            "Weight": row.weight, "Maintenance": row.maintenance, "Warning": row.warning_weight,
+            "Retention": row.forget_after,
+        })
+    };
+    DECISIONS.print(&all.iter().map(row).collect::<Vec<Value>>(), shape)
+}

@@ -1,0 +1,279 @@
+//! Finds an instance by its id, and changes it. Who keeps it registered decides whether a drain deregisters it.
+
+use std::time::Duration;
+
+use callboard_cluster::identity::CONSUL_SERVICE;
+use callboard_proto::CheckStatus;
+use callboard_proto::api::health::HealthCheck;
+use callboard_proto::duration::GoDuration;
+use callboard_proto::instance::STARTED_META;
+use clap::Args;
+use serde_json::{Value, json};
+use tokio::signal::unix::SignalKind;
+
+use super::decisions::{self, About, Expiry};
+use super::maintenance::{Maintenance, Subject, end_for_deregistered};
+use super::model::{Node, status, unknown};
+use crate::client::{Api, ClientFlags, Target};
+use crate::confirm::Consent;
+use crate::error::{Failure, Kind};
+use crate::flags::listen;
+use crate::output::{print_line, print_note, text};
+
+/// The reason of the maintenance that a drain starts. The console writes and recognizes the same text.
+const DRAINED: &str = "drained";
+
+/// The arguments that name an instance.
+#[derive(Debug, Args)]
+pub(crate) struct Which {
+    /// Id of the instance
+    instance: String,
+    /// Node of the instance, if several nodes have this id
+    #[arg(long)]
+    node: Option<String>,
+    #[command(flatten)]
+    client: ClientFlags,
+}
+
+/// Who keeps an instance registered.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Owner {
+    Application,
+    ContactedAgent,
+    OtherAgent,
+    Catalog,
+}
+
+/// An instance that exists.
+pub(super) struct Instance {
+    api: Api,
+    id: String,
+    node: Node,
+    definition: Value,
+    owner: Owner,
+    /// Whether callers have no other instance of the service.
+    is_last: bool,
+}
+
+impl Which {
+    /// Starts or ends the maintenance of the instance.
+    pub(super) async fn maintain(&self, maintenance: &Maintenance) -> Result<(), Failure> {
+        let instance = match self.find().await {
+            Err(failure) if maintenance.disable => {
+                let node = self.node_of_deregistered(failure).await?;
+                return end_for_deregistered(&self.client.api()?, &node, &self.instance).await;
+            }
+            found => found?,
+        };
+        if !maintenance.disable {
+            instance.warn_if_last();
+        }
+        maintenance.set(&instance.subject()).await
+    }
+
+    /// Takes the instance out of use, waits for calls in flight, and deregisters it unless it would return.
+    pub(super) async fn drain(&self, wait: Duration, consent: &Consent, expiry: &Expiry) -> Result<(), Failure> {
+        let instance = self.find().await?;
+        let (id, node) = (&self.instance, &instance.node.name);
+        instance.warn_if_last();
+        let question = if instance.would_return() { "Drain" } else { "Drain and deregister" };
+        consent.require(&format!("{question} {id} on {node}?"))?;
+        let (mut terminate, mut interrupt) = (listen(SignalKind::terminate())?, listen(SignalKind::interrupt())?);
+        instance.subject().start(DRAINED, expiry).await?;
+        print_note(format!("Waiting {} for calls in flight", GoDuration::from(wait)));
+        let undo = format!("`callboard services maintenance -disable -node {node} {id}`");
+        let stopped = || {
+            Failure::new(Kind::Partial, format!("interrupted; {id} stays registered and in maintenance"))
+                .hint(format!("{undo} puts it back into use"))
+        };
+        tokio::select! {
+            () = tokio::time::sleep(wait) => {}
+            _ = terminate.recv() => return Err(stopped()),
+            _ = interrupt.recv() => return Err(stopped()),
+        }
+        let same = Which { instance: id.clone(), node: Some(node.clone()), client: self.client.clone() };
+        match same.find().await {
+            Ok(now) if status(&now.node.checks_of(id)) != "maintenance" => {
+                return Err(Failure::new(Kind::Conflict, format!("{id} was put back into use during the drain")));
+            }
+            Ok(now) if now.would_return() => {
+                let owner = if now.owner == Owner::Application { "its application" } else { "the agent of its node" };
+                print_note(format!("It stays listed as drained while {owner} registers it; {undo} ends the drain"));
+                return print_line(format!("{id} is drained"));
+            }
+            Ok(now) => now.deregister().await?,
+            // It has deregistered itself.
+            Err(failure) if failure.kind == Kind::NotFound => {}
+            Err(failure) => return Err(failure),
+        }
+        print_note(format!("If it registers again within {expiry}, it is still drained; {undo} ends the drain"));
+        print_line(format!("{id} is drained and deregistered"))
+    }
+
+    /// Lets the weights of the instance's registration count again.
+    pub(super) async fn reset_weight(&self) -> Result<(), Failure> {
+        let id = &self.instance;
+        let node = match self.find().await {
+            Ok(instance) => instance.node.name,
+            Err(failure) => self.node_of_deregistered(failure).await?,
+        };
+        let (doing, target) = (format!("resetting the weight of {id}"), About::Weight.target(&node, id));
+        print_line(match decisions::end(&self.client.api()?, &doing, target).await? {
+            true => format!("{id} has its registered weight again"),
+            false => format!("{id} has its registered weight already"),
+        })
+    }
+
+    /// The node of an instance that was not found, if there are decisions about it; otherwise the failure of the search.
+    async fn node_of_deregistered(&self, failure: Failure) -> Result<String, Failure> {
+        if failure.kind != Kind::NotFound || self.instance.is_empty() {
+            return Err(failure);
+        }
+        let mut found = decisions::of_deregistered(&self.client.api()?, &self.instance).await?;
+        found.retain(|row| self.node.as_ref().is_none_or(|name| name.eq_ignore_ascii_case(&row.node)));
+        match &found[..] {
+            [] => Err(failure),
+            [row] => Ok(row.node.clone()),
+            [first, ..] => Err(Failure::usage(format!("{} nodes had an instance {:?}", found.len(), self.instance))
+                .hint(format!("name its node, for example -node {}", first.node))),
+        }
+    }
+
+    /// Finds the one instance that the arguments name.
+    pub(super) async fn find(&self) -> Result<Instance, Failure> {
+        let (api, id) = (self.client.api()?, self.instance.clone());
+        let mut nodes = Node::all(&api).await?;
+        let (place, definition) = self.select(&nodes)?;
+        if definition["Service"] == CONSUL_SERVICE {
+            let failure = Failure::usage("the service consul stands for the servers, and cannot be changed");
+            return Err(failure.hint("`callboard leave` takes a server out of the cluster"));
+        }
+        let is_alternative = |(at, other): (usize, &Value)| {
+            other["Service"] == definition["Service"]
+                && (at != place || other["ID"] != id)
+                && matches!(status(&nodes[at].checks_of(&text(other, "ID"))), "passing" | "warning")
+        };
+        let is_last = !instances(&nodes).any(is_alternative);
+        let node = nodes.swap_remove(place);
+        let owner = match node.agent_check() {
+            _ if definition["Meta"][STARTED_META].is_string() => Owner::Application,
+            None => Owner::Catalog,
+            Some(_) if node.is_contacted(&api).await? => Owner::ContactedAgent,
+            Some(_) => Owner::OtherAgent,
+        };
+        Ok(Instance { api, id, node, definition, owner, is_last })
+    }
+
+    /// The place of the node, and the instance.
+    fn select(&self, nodes: &[Node]) -> Result<(usize, Value), Failure> {
+        let id = &self.instance;
+        let mut found: Vec<_> = instances(nodes).filter(|(_, instance)| instance["ID"] == *id).collect();
+        if found.is_empty() {
+            let ids = instances(nodes).map(|(_, instance)| text(instance, "ID"));
+            let failure = unknown("instance", id, ids, "callboard services get SERVICE");
+            return Err(match instances(nodes).any(|(_, instance)| instance["Service"] == *id) {
+                true => failure.hint(format!("{id} is a service; `callboard services get {id}` lists its instances")),
+                false => failure,
+            });
+        }
+        let hint = format!("name its node, for example -node {}", nodes[found[0].0].name);
+        found.retain(|(at, _)| self.node.as_ref().is_none_or(|name| name.eq_ignore_ascii_case(&nodes[*at].name)));
+        match found[..] {
+            [(place, instance)] => Ok((place, instance.clone())),
+            [] => Err(Failure::new(Kind::NotFound, format!("there is no instance {id:?} on that node")).hint(hint)),
+            _ => Err(Failure::usage(format!("{} nodes have an instance {id:?}", found.len())).hint(hint)),
+        }
+    }
+}
+
+/// All instances, each with the place of its node.
+fn instances(nodes: &[Node]) -> impl Iterator<Item = (usize, &Value)> {
+    nodes.iter().enumerate().flat_map(|(at, node)| node.services.iter().map(move |instance| (at, instance)))
+}
+
+impl Instance {
+    /// Sets its weight while it passes, and optionally that with a warning.
+    pub(super) async fn set_weight(&self, passing: u16, warning: Option<u16>, expiry: &Expiry) -> Result<(), Failure> {
+        let doing = format!("setting the weight of {}", self.id);
+        let target = About::Weight.target(&self.node.name, &self.id).parameter("passing", passing);
+        let target = target.maybe("warning", warning.map(|weight| weight.to_string()).as_deref());
+        if !decisions::make(&self.api, &doing, target, expiry).await? {
+            self.register_with_weight(&doing, passing, warning).await?;
+        }
+        print_line(format!("The weight of {} is {passing}; it was {}", self.id, self.definition["Weights"]["Passing"]))
+    }
+
+    /// Whether its owner is alive, and would undo a deregistration.
+    fn would_return(&self) -> bool {
+        let is_alive = |check: &HealthCheck| check.status != CheckStatus::Critical;
+        match self.owner {
+            Owner::Application => {
+                self.node.checks.iter().any(|check| *check.instance.as_str() == self.id && is_alive(check))
+            }
+            // Also one that is down: it has the instance in its data directory.
+            Owner::OtherAgent => true,
+            Owner::ContactedAgent | Owner::Catalog => false,
+        }
+    }
+
+    async fn deregister(&self) -> Result<(), Failure> {
+        let doing = format!("deregistering {}, which stays drained", self.id);
+        if self.owner == Owner::Catalog {
+            let body = json!({"Node": self.node.name, "ServiceID": self.id});
+            self.api.put_json(&doing, Target::new("/v1/catalog/deregister"), &body).await?;
+        } else {
+            self.api.put(&doing, self.scoped(Target::of("/v1/agent/service/deregister/", &self.id)), "").await?;
+        }
+        Ok(())
+    }
+
+    /// Changes the weight in the registration itself, for a cluster that cannot store decisions yet.
+    async fn register_with_weight(&self, doing: &str, passing: u16, warning: Option<u16>) -> Result<(), Failure> {
+        self.refuse_at_other_agent()?;
+        let mut definition = self.definition.as_object().cloned().unwrap_or_default();
+        if self.owner != Owner::Catalog {
+            definition = self.api.json(doing, self.scoped(Target::of("/v1/agent/service/", &self.id))).await?;
+        }
+        for computed in ["ContentHash", "Datacenter", "PeerName", "CreateIndex", "ModifyIndex"] {
+            definition.remove(computed);
+        }
+        let before = &self.definition["Weights"];
+        let warning = warning.map_or_else(|| before["Warning"].clone(), Value::from);
+        definition.insert("Weights".to_owned(), json!({"Passing": passing, "Warning": warning}));
+        let (target, body) = if self.owner == Owner::Catalog {
+            let Node { name, address, .. } = &self.node;
+            let body = json!({"Node": name, "Address": address, "SkipNodeUpdate": true, "Service": definition});
+            (Target::new("/v1/catalog/register"), body)
+        } else {
+            let name = definition.remove("Service").unwrap_or_default();
+            definition.insert("Name".to_owned(), name);
+            (self.scoped(Target::new("/v1/agent/service/register")), definition.into())
+        };
+        self.api.put_json(doing, target, &body).await.map(drop)
+    }
+
+    fn subject(&self) -> Subject<'_> {
+        Subject { api: &self.api, node: &self.node, instance: &self.id, is_local: self.owner == Owner::ContactedAgent }
+    }
+
+    fn warn_if_last(&self) {
+        if self.is_last {
+            print_note(format!("warning: {} has no other usable instance", text(&self.definition, "Service")));
+        }
+    }
+
+    /// With the name of its own node, an agent would leave the instance to an application.
+    fn scoped(&self, target: Target) -> Target {
+        target.parameter_if("node", &self.node.name, self.owner != Owner::ContactedAgent)
+    }
+
+    fn refuse_at_other_agent(&self) -> Result<(), Failure> {
+        if self.owner != Owner::OtherAgent {
+            return Ok(());
+        }
+        let Node { name, address, .. } = &self.node;
+        let text = format!("the agent on {name} keeps {} registered, and would undo the change", self.id);
+        let hint = format!("run the command on {name} ({address}), or upgrade all servers first");
+        Err(Failure::new(Kind::Conflict, text).hint(hint))
+    }
+}

@@ -1,0 +1,75 @@
+//! Nodes with their instances and checks, as the commands read them.
+
+use callboard_proto::api::health::HealthCheck;
+use callboard_proto::check::{AggregatedStatus, SERF_HEALTH};
+use serde::Deserialize;
+use serde_json::Value;
+
+use crate::client::{Api, Target};
+use crate::error::{Failure, Kind};
+use crate::output::text;
+
+/// The path of all nodes with everything on them.
+pub(super) const NODES: &str = "/v1/internal/ui/nodes";
+
+/// A node.
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct Node {
+    #[serde(rename = "Node")]
+    pub(super) name: String,
+    pub(super) address: String,
+    pub(super) meta: Value,
+    /// The instances, as JSON so that one can be registered again without losing a field.
+    pub(super) services: Vec<Value>,
+    pub(super) checks: Vec<HealthCheck>,
+}
+
+impl Node {
+    /// Reads all nodes.
+    pub(super) async fn all(api: &Api) -> Result<Vec<Node>, Failure> {
+        api.json("reading the catalog", Target::new(NODES)).await
+    }
+
+    /// Reads one node.
+    pub(super) async fn named(api: &Api, name: &str) -> Result<Node, Failure> {
+        if let Some(node) = api.json_if("reading the node", Target::of("/v1/internal/ui/node/", name)).await? {
+            return Ok(node);
+        }
+        let all: Vec<Value> = api.json("listing nodes", Target::new("/v1/catalog/nodes")).await?;
+        Err(unknown("node", name, all.iter().map(|node| text(node, "Node")), "callboard nodes list"))
+    }
+
+    /// The checks of the node itself, and those of the instance with this id.
+    pub(super) fn checks_of(&self, id: &str) -> Vec<&HealthCheck> {
+        self.checks.iter().filter(|check| check.instance.is_none() || check.instance.as_str() == id).collect()
+    }
+
+    /// The check that tells whether the node's agent is alive; none if it has no agent.
+    pub(super) fn agent_check(&self) -> Option<&HealthCheck> {
+        self.checks.iter().find(|check| check.id.as_str() == SERF_HEALTH)
+    }
+
+    /// Whether this is the node of the contacted agent.
+    pub(super) async fn is_contacted(&self, api: &Api) -> Result<bool, Failure> {
+        if self.agent_check().is_none() {
+            return Ok(false);
+        }
+        let own: Value = api.json("reading the name of the agent", Target::new("/v1/agent/self")).await?;
+        Ok(text(&own["Config"], "NodeName").eq_ignore_ascii_case(&self.name))
+    }
+}
+
+/// The status that checks give together.
+pub(super) fn status(checks: &[&HealthCheck]) -> &'static str {
+    AggregatedStatus::of(checks.iter().map(|check| (check.id.as_str(), check.status))).as_str()
+}
+
+/// The error for a name that does not exist, with the most similar one, or else the command that lists them.
+pub(super) fn unknown(what: &str, name: &str, known: impl Iterator<Item = String>, list: &str) -> Failure {
+    let nearest = known.map(|known| (strsim::damerau_levenshtein(&known, name), known)).min();
+    Failure::new(Kind::NotFound, format!("there is no {what} {name:?}")).hint(match nearest {
+        Some((1..=2, near)) => format!("did you mean {near}?"),
+        _ => format!("`{list}` shows those that the token may read"),
+    })
+}

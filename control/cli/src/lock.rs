@@ -1,0 +1,172 @@
+//! `lock`: runs a command while holding a lock, or one of the slots of a semaphore.
+//!
+//! The keys are compatible with Consul's clients: `PREFIX/.lock` for a lock; for a semaphore, also one key per
+//! contender. When the lock is lost, the command and its child processes are stopped, after five seconds with SIGKILL.
+
+use std::process::ExitStatus;
+use std::time::Duration;
+
+use callboard::Client;
+use callboard::lock::{Locked, Lost, Permit, SessionSettings};
+use callboard_node::host::child_process::{self, ChildProcess};
+use clap::Args;
+use tokio::signal::unix::SignalKind;
+
+use crate::client::ClientFlags;
+use crate::error::{CommandResult, Failure, Kind};
+use crate::flags::{ShellFlag, listen, time};
+use crate::output::print_note;
+
+/// The exit code if the command fails, with -child-exit-code.
+const CHILD_FAILED: u8 = 2;
+/// Consul's default, and the shortest TTL that leaves time for a renewal.
+const TTL_DEFAULT: &str = "15s";
+
+/// Run a command while holding a lock
+#[derive(Debug, Args)]
+pub(crate) struct Lock {
+    /// Number of concurrent holders; all contenders must use the same number
+    #[arg(long = "n", value_name = "HOLDERS", default_value_t = 1)]
+    n: u32,
+    /// Name of the session
+    #[arg(long)]
+    name: Option<String>,
+    /// Longest wait for the lock, for example 30s; 0 waits for ever
+    #[arg(long, value_name = "TIME", default_value = "0s", alias = "try")]
+    timeout: String,
+    /// Time until the lock is free if this process dies
+    #[arg(long, value_name = "TIME", default_value = TTL_DEFAULT)]
+    ttl: String,
+    /// Exit with 2 if the command fails
+    #[arg(long)]
+    child_exit_code: bool,
+    /// Failed reads in a row, at most a second apart, before the lock counts as lost; the session's TTL applies too
+    #[arg(long, value_name = "TIMES", default_value_t = 3)]
+    monitor_retry: u32,
+    #[command(flatten)]
+    shell: ShellFlag,
+    /// Pass standard input to the command
+    #[arg(long)]
+    pass_stdin: bool,
+    /// Print progress messages
+    #[arg(long)]
+    verbose: bool,
+    #[command(flatten)]
+    client: ClientFlags,
+    /// Key prefix of the lock
+    prefix: String,
+    /// Command to run
+    #[arg(required = true, trailing_var_arg = true, allow_hyphen_values = true)]
+    program: Vec<String>,
+}
+
+/// A held lock or semaphore slot.
+enum Held {
+    Alone(Box<Locked>),
+    Among(Box<Permit>),
+}
+
+impl Held {
+    async fn lost(&self) -> Lost {
+        match self {
+            Held::Alone(locked) => locked.lost().await,
+            Held::Among(permit) => permit.lost().await,
+        }
+    }
+
+    async fn release(self) -> Result<bool, callboard::Error> {
+        match self {
+            Held::Alone(locked) => locked.release_and_delete().await,
+            Held::Among(permit) => permit.release_and_delete().await,
+        }
+    }
+}
+
+/// Acquires the lock, runs the command, and releases the lock.
+pub(crate) async fn run(lock: Lock) -> CommandResult {
+    let (timeout, ttl) = (time("-timeout", &lock.timeout)?, time("-ttl", &lock.ttl)?);
+    let by_shell = lock.shell.by_shell()?;
+    if lock.n == 0 {
+        return Err(Failure::usage("Lock holder limit must be positive"));
+    }
+    let mut command = child_process::command(&lock.program, by_shell)?;
+    command.env("CONSUL_LOCK_HELD", "true");
+    let client = lock.client.api()?.client;
+    let talk = |text: &str| {
+        if lock.verbose {
+            print_note(text);
+        }
+    };
+    talk(&format!("Setting up lock at path: {}", lock.prefix));
+    let (mut terminate, mut interrupt) = (listen(SignalKind::terminate())?, listen(SignalKind::interrupt())?);
+    let name =
+        lock.name.clone().unwrap_or_else(|| format!("Lock for {:?} at {:?}", lock.program.join(" "), lock.prefix));
+    let taking = take(&client, &lock, name, ttl);
+    let result = tokio::select! {
+        held = taking => held,
+        () = pause(timeout) => Err(Failure::new(Kind::TimedOut, format!("Lock acquisition failed: timed out after {timeout:?}"))),
+        _ = terminate.recv() => Err(Failure::new(Kind::Failed, "Lock acquisition aborted")),
+        _ = interrupt.recv() => Err(Failure::new(Kind::Failed, "Lock acquisition aborted")),
+    };
+    let held = match result {
+        Ok(held) => held,
+        Err(failure) => {
+            client.shutdown().await;
+            return Err(failure);
+        }
+    };
+    talk("Lock acquired; starting the command");
+    // The lock is released whatever happens to the command.
+    let ended = async {
+        let mut program = ChildProcess::start(command, lock.pass_stdin)?;
+        let failure = tokio::select! {
+            status = program.wait() => return exit_result(status?, lock.child_exit_code),
+            lost = held.lost() => {
+                print_note(format!("Lock lost ({lost:?}); stopping the command"));
+                Some(Failure::new(Kind::Conflict, "Lock lost while the command was running"))
+            }
+            _ = terminate.recv() => None,
+            _ = interrupt.recv() => None,
+        };
+        program.end().await?;
+        // A lock that was told to end did what it should, as with Consul.
+        failure.map_or(Ok(0), Err)
+    };
+    let ended = ended.await;
+    talk("Releasing the lock");
+    let released = held.release().await;
+    client.shutdown().await;
+    match released {
+        // Report the first error.
+        Err(error) if ended.is_ok() => Err(Failure::caused_by(Kind::Failed, "Lock release failed", &error)),
+        _ => ended,
+    }
+}
+
+async fn take(client: &Client, lock: &Lock, name: String, ttl: Duration) -> Result<Held, Failure> {
+    let prefix = lock.prefix.trim_matches('/');
+    if lock.n == 1 {
+        let settings = SessionSettings { name, ttl, ..SessionSettings::default() };
+        let locked = client.lock(format!("{prefix}/.lock")).session(settings);
+        let locked = locked.monitor_failures_max(lock.monitor_retry).acquire().await?;
+        return Ok(Held::Alone(Box::new(locked)));
+    }
+    let permit = client.semaphore(prefix, lock.n).ttl(ttl).name(name);
+    let permit = permit.monitor_failures_max(lock.monitor_retry).acquire().await?;
+    Ok(Held::Among(Box::new(permit)))
+}
+
+/// Waits for ever if the time is zero.
+async fn pause(time: Duration) {
+    match time.is_zero() {
+        true => std::future::pending().await,
+        false => tokio::time::sleep(time).await,
+    }
+}
+
+fn exit_result(status: ExitStatus, tells: bool) -> CommandResult {
+    if !status.success() {
+        print_note(format!("Error running handler: {status}"));
+    }
+    Ok(if tells && !status.success() { CHILD_FAILED } else { 0 })
+}

@@ -1,0 +1,163 @@
+//! The output of commands: data on standard output, everything else on standard error.
+//!
+//! Control characters in texts are escaped, except for line breaks and tabs; values of keys are escaped only on a
+//! terminal. If the reader closes the pipe (`| head`), the command stops without an error.
+
+use std::io::{self, IsTerminal as _, Write as _};
+
+use callboard_node::text::mask::mask;
+use callboard_node::text::printable;
+use serde::Serialize;
+use serde_json::Value;
+
+use crate::error::{Failure, Kind};
+
+/// Writes data.
+///
+/// # Errors
+/// If standard output cannot be written.
+pub(crate) fn write(bytes: &[u8]) -> Result<(), Failure> {
+    if !write_if_read(bytes)? {
+        std::process::exit(0);
+    }
+    Ok(())
+}
+
+/// Writes data. Returns false if the reader has closed the pipe, for commands that must clean up.
+///
+/// # Errors
+/// If standard output cannot be written for another reason.
+pub(crate) fn write_if_read(bytes: &[u8]) -> Result<bool, Failure> {
+    let mut out = io::stdout().lock();
+    match out.write_all(bytes).and_then(|()| out.flush()) {
+        Ok(()) => Ok(true),
+        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(false),
+        Err(error) => Err(Failure::caused_by(Kind::Failed, "writing to standard output", &error)),
+    }
+}
+
+/// Writes a line.
+///
+/// # Errors
+/// As [`write`].
+pub fn print_line(line: impl AsRef<str>) -> Result<(), Failure> {
+    write(format!("{}\n", printable::lines(line.as_ref())).as_bytes())
+}
+
+/// Writes the value of a key: as it is, but on a terminal without control characters.
+///
+/// # Errors
+/// As [`write`].
+pub(crate) fn write_value(bytes: &[u8]) -> Result<(), Failure> {
+    match io::stdout().is_terminal() {
+        true => write(printable::lines(&String::from_utf8_lossy(bytes)).as_bytes()),
+        false => write(bytes),
+    }
+}
+
+/// Writes indented JSON.
+///
+/// # Errors
+/// As [`write`].
+pub(crate) fn print_json(value: &impl Serialize) -> Result<(), Failure> {
+    print_line(pretty(value)?)
+}
+
+/// Formats indented JSON like Consul's command line.
+pub(crate) fn pretty(value: &impl Serialize) -> Result<String, Failure> {
+    let mut bytes = Vec::new();
+    let formatter = serde_json::ser::PrettyFormatter::with_indent(b"    ");
+    let written = value.serialize(&mut serde_json::Serializer::with_formatter(&mut bytes, formatter));
+    written.map_err(|error| Failure::caused_by(Kind::Failed, "writing JSON", &error))?;
+    Ok(String::from_utf8_lossy(&bytes).into_owned())
+}
+
+/// Writes a message to standard error.
+pub fn print_note(text: impl AsRef<str>) {
+    // If its reader is gone, there is no place left to report that.
+    let _ = writeln!(io::stderr(), "{}", printable::lines(text.as_ref()));
+}
+
+/// Writes an error to standard error, without secrets.
+pub(crate) fn print_error(failure: &Failure) {
+    // Consul's error messages, which scripts may match, already begin with "Error".
+    let begins = failure.text.get(..5).is_some_and(|begin| begin.eq_ignore_ascii_case("error"));
+    let prefix = if begins { "" } else { "error: " };
+    print_note(format!("{prefix}{}", mask(&failure.text)));
+    for cause in &failure.causes {
+        print_note(format!("cause: {}", mask(cause)));
+    }
+    if let Some(hint) = &failure.hint {
+        print_note(format!("hint: {hint}"));
+    }
+}
+
+/// A text in one line, without control characters.
+pub(crate) fn printable_cell(text: &str) -> String {
+    printable::one_line(text).into_owned()
+}
+
+/// Formats rows in columns, separated by two spaces.
+pub(crate) fn table<R: AsRef<[String]>>(rows: &[R]) -> String {
+    let printable = |row: &R| row.as_ref().iter().map(|cell| printable::one_line(cell).into_owned()).collect();
+    let rows: Vec<Vec<String>> = rows.iter().map(printable).collect();
+    let columns = rows.iter().map(Vec::len).max().unwrap_or_default();
+    let width = |column: usize| {
+        rows.iter().filter_map(|row| row.get(column)).map(|cell| cell.chars().count()).max().unwrap_or_default()
+    };
+    let widths: Vec<usize> = (0..columns).map(width).collect();
+    let mut text = String::new();
+    for row in &rows {
+        let mut line = String::new();
+        for (cell, width) in row.iter().zip(&widths) {
+            line.push_str(cell);
+            line.extend(std::iter::repeat_n(' ', width - cell.chars().count() + 2));
+        }
+        text.push_str(line.trim_end());
+        text.push('\n');
+    }
+    text
+}
+
+/// The cells of a row.
+pub(crate) fn cells<T: ToString>(row: impl IntoIterator<Item = T>) -> Vec<String> {
+    row.into_iter().map(|cell| cell.to_string()).collect()
+}
+
+/// A field as text, whatever its type; empty if it is missing.
+pub(crate) fn text(object: &Value, member: &str) -> String {
+    match &object[member] {
+        Value::String(text) => text.clone(),
+        Value::Null => String::new(),
+        other => other.to_string(),
+    }
+}
+
+/// A map as `key=value`, sorted by key.
+pub(crate) fn pairs(map: &Value) -> String {
+    let Some(map) = map.as_object() else { return String::new() };
+    let mut pairs: Vec<String> =
+        map.keys().map(|key| format!("{key}={}", text(&Value::Object(map.clone()), key))).collect();
+    pairs.sort();
+    pairs.join(",")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn columns_are_two_spaces_apart() {
+        let rows = [cells(["Node", "Address", ""]), cells(["n1", "127.0.0.1:8301", "x"]), cells(["longer"])];
+        assert_eq!(table(&rows), "Node    Address\nn1      127.0.0.1:8301  x\nlonger\n");
+        assert_eq!(table(&[cells(["a\u{1b}[2J\nb", "c"])]), "a\\u001b[2J\\nb  c\n");
+    }
+
+    #[test]
+    fn fields_of_any_type_are_shown() {
+        let value = serde_json::json!({"a": "x", "b": 1, "c": null, "m": {"k2": "v", "k1": 2}});
+        assert_eq!((text(&value, "a"), text(&value, "b"), text(&value, "c")), ("x".into(), "1".into(), String::new()));
+        assert_eq!(pairs(&value["m"]), "k1=2,k2=v");
+        assert_eq!(pretty(&serde_json::json!({"a": [1]})).unwrap(), "{\n    \"a\": [\n        1\n    ]\n}");
+    }
+}

@@ -1,0 +1,86 @@
+//! Prints the explanation for people.
+
+use callboard_node::catalog::explain::{Explanation, Instance, percent};
+
+use crate::terminal::{Cell, Terminal, Tone};
+
+/// The instances as text; all of them, with the rules and reasons, if `explains`.
+pub(super) fn screen(explanation: &Explanation, explains: bool, terminal: &Terminal) -> String {
+    let mut out = String::new();
+    if explains {
+        for step in &explanation.steps {
+            out.push_str(&format!("{} {}\n", terminal.paint(Tone::Faint, "-"), terminal.wrap(2, step)));
+        }
+        out.push('\n');
+    }
+    let (called, others): (Vec<&Instance>, Vec<&Instance>) =
+        explanation.instances.iter().partition(|instance| instance.share > 0.0);
+    if called.is_empty() {
+        let text = format!("no instance of {} can be called", explanation.service);
+        out.push_str(&format!("{}\n", terminal.paint(Tone::Bad, &text)));
+    } else {
+        let notes = explains && called.iter().any(|instance| !instance.reason.is_empty());
+        let names = ["SHARE", "INSTANCE", "ADDRESS", "NODE", "ZONE", "WEIGHT", "STATUS", "WHY"];
+        let mut rows = vec![head(&names[..names.len() - usize::from(!notes)])];
+        rows.extend(called.iter().map(|instance| {
+            let mut row = vec![
+                Cell::new(Tone::Strong, percent(instance.share)),
+                name(explanation, instance).into(),
+                instance.address.clone().into(),
+                instance.node.clone().into(),
+                or_dash(&instance.zone),
+                instance.weight.to_string().into(),
+                status(instance),
+            ];
+            row.extend(notes.then(|| Cell::from(instance.reason.clone())));
+            row
+        }));
+        out.push_str(&terminal.table(0, &rows));
+    }
+    match (explains, others.len()) {
+        (_, 0) => {}
+        (false, count) => {
+            let text = format!("{count} not called; -explain says why");
+            out.push_str(&format!("\n{}\n", terminal.paint(Tone::Faint, &text)));
+        }
+        (true, _) => {
+            let mut rows = vec![head(&["NOT CALLED", "ADDRESS", "NODE", "ZONE", "WHY"])];
+            rows.extend(others.iter().map(|instance| {
+                vec![
+                    name(explanation, instance).into(),
+                    instance.address.clone().into(),
+                    instance.node.clone().into(),
+                    or_dash(&instance.zone),
+                    instance.reason.clone().into(),
+                ]
+            }));
+            out.push_str(&format!("\n{}", terminal.table(0, &rows)));
+        }
+    }
+    out
+}
+
+fn head(names: &[&str]) -> Vec<Cell> {
+    names.iter().map(|name| Cell::new(Tone::Faint, *name)).collect()
+}
+
+/// The id, with the service if it is another one.
+fn name(explanation: &Explanation, instance: &Instance) -> String {
+    match instance.service == explanation.service {
+        true => instance.id.clone(),
+        false => format!("{} ({})", instance.id, instance.service),
+    }
+}
+
+fn or_dash(text: &str) -> Cell {
+    if text.is_empty() { "-".into() } else { text.into() }
+}
+
+fn status(instance: &Instance) -> Cell {
+    let tone = match instance.status {
+        "passing" => Tone::Good,
+        "warning" => Tone::Warning,
+        _ => Tone::Bad,
+    };
+    Cell::new(tone, instance.status)
+}

@@ -1,0 +1,261 @@
+//! `services`: registers and deregisters services, and exports them to peers. Its other commands are in `inventory`.
+
+use callboard_node::config_services::one_list_of_checks;
+use callboard_proto::hcl;
+use clap::{Args, Subcommand};
+use serde_json::{Map, Value, json};
+
+use crate::client::{Api, ClientFlags, Target, rows};
+use crate::error::{CommandResult, Failure, Kind};
+use crate::input::file_text;
+use crate::inventory::services::{self as operations, Operation};
+use crate::output::{print_line, text};
+
+/// List, follow, register and drain services
+#[derive(Debug, Args)]
+pub(crate) struct Services {
+    #[command(subcommand)]
+    command: ServicesCommand,
+}
+
+#[derive(Debug, Subcommand)]
+enum ServicesCommand {
+    #[command(flatten)]
+    Operation(Box<Operation>),
+    /// Register services with an agent
+    Register(Box<Register>),
+    /// Deregister services from an agent
+    Deregister(Deregister),
+    /// Export a service to cluster peers
+    Export(Export),
+}
+
+#[derive(Debug, Args)]
+struct Register {
+    /// Name of the service
+    #[arg(long)]
+    name: Option<String>,
+    /// Id of the instance [default: the name]
+    #[arg(long)]
+    id: Option<String>,
+    /// Address of the instance [default: the node's address]
+    #[arg(long)]
+    address: Option<String>,
+    /// Port of the instance
+    #[arg(long)]
+    port: Option<u16>,
+    /// Unix socket of the instance, instead of a port
+    #[arg(long, value_name = "PATH")]
+    socket: Option<String>,
+    /// Tag; may be repeated
+    #[arg(long)]
+    tag: Vec<String>,
+    /// Metadata, for example version=2; may be repeated
+    #[arg(long, value_name = "KEY=VALUE")]
+    meta: Vec<String>,
+    /// Tagged address, for example lan=10.0.0.5:8080; may be repeated
+    #[arg(long, value_name = "NAME=ADDRESS")]
+    tagged_address: Vec<String>,
+    /// Kind of the service, for example connect-proxy
+    #[arg(long)]
+    kind: Option<String>,
+    #[command(flatten)]
+    client: ClientFlags,
+    /// Files with service definitions, HCL or JSON; `-` reads standard input
+    files: Vec<String>,
+}
+
+#[derive(Debug, Args)]
+struct Deregister {
+    /// Id of the instance
+    #[arg(long)]
+    id: Option<String>,
+    #[command(flatten)]
+    client: ClientFlags,
+    /// Files with service definitions, HCL or JSON; `-` reads standard input
+    files: Vec<String>,
+}
+
+#[derive(Debug, Args)]
+struct Export {
+    /// Name of the service
+    #[arg(long)]
+    name: String,
+    /// Peers that can use it, separated by commas
+    #[arg(long, value_name = "PEERS", value_delimiter = ',')]
+    consumer_peers: Vec<String>,
+    #[command(flatten)]
+    client: ClientFlags,
+}
+
+/// Runs a subcommand of `services`.
+pub(crate) async fn run(services: Services) -> CommandResult {
+    match services.command {
+        ServicesCommand::Operation(operation) => Box::pin(operations::run(*operation)).await,
+        ServicesCommand::Register(flags) => register(*flags).await,
+        ServicesCommand::Deregister(flags) => deregister(flags).await,
+        ServicesCommand::Export(flags) => export(flags).await,
+    }
+}
+
+/// Reads the definitions from files.
+fn defined(files: &[String]) -> Result<Vec<Value>, Failure> {
+    let mut found = Vec::new();
+    for path in files {
+        let value = hcl::parse(&file_text(path)?);
+        let value = value.map_err(|error| Failure::usage(format!("reading {path}: {error}")))?;
+        let before = found.len();
+        for member in ["service", "services"] {
+            match &value[member] {
+                Value::Array(list) => found.extend(list.iter().cloned()),
+                Value::Object(_) => found.push(value[member].clone()),
+                _ => {}
+            }
+        }
+        if found.len() == before {
+            return Err(Failure::usage(format!("{path} defines no service; expected the key `service` or `services`")));
+        }
+    }
+    Ok(found.into_iter().map(one_list_of_checks).collect())
+}
+
+/// A field of a definition, whose names can be spelled in several ways.
+fn member(definition: &Value, name: &str) -> Option<String> {
+    let map = definition.as_object()?;
+    let (_, value) = map.iter().find(|(key, _)| key.eq_ignore_ascii_case(name))?;
+    value.as_str().filter(|text| !text.is_empty()).map(str::to_owned)
+}
+
+fn pair<'a>(flag: &str, text: &'a str) -> Result<(&'a str, &'a str), Failure> {
+    text.split_once('=').ok_or_else(|| Failure::usage(format!("{flag} {text:?} is invalid; accepted: KEY=VALUE")))
+}
+
+/// Builds a definition from flags.
+fn from_flags(flags: &Register) -> Result<Value, Failure> {
+    let mut body = Map::new();
+    let texts = [
+        ("Name", &flags.name),
+        ("ID", &flags.id),
+        ("Address", &flags.address),
+        ("SocketPath", &flags.socket),
+        ("Kind", &flags.kind),
+    ];
+    for (member, value) in texts {
+        if let Some(value) = value {
+            body.insert(member.to_owned(), json!(value));
+        }
+    }
+    if let Some(port) = flags.port {
+        body.insert("Port".to_owned(), json!(port));
+    }
+    if !flags.tag.is_empty() {
+        body.insert("Tags".to_owned(), json!(flags.tag));
+    }
+    let mut meta = Map::new();
+    for text in &flags.meta {
+        let (key, value) = pair("-meta", text)?;
+        meta.insert(key.to_owned(), json!(value));
+    }
+    if !meta.is_empty() {
+        body.insert("Meta".to_owned(), Value::Object(meta));
+    }
+    let mut addresses = Map::new();
+    for text in &flags.tagged_address {
+        let (name, address) = pair("-tagged-address", text)?;
+        let parsed = address.rsplit_once(':').and_then(|(host, port)| Some((host, port.parse::<u16>().ok()?)));
+        let (host, port) = parsed.unwrap_or((address, flags.port.unwrap_or_default()));
+        addresses.insert(name.to_owned(), json!({"Address": host, "Port": port}));
+    }
+    if !addresses.is_empty() {
+        body.insert("TaggedAddresses".to_owned(), Value::Object(addresses));
+    }
+    Ok(Value::Object(body))
+}
+
+async fn register(flags: Register) -> CommandResult {
+    let api = flags.client.api()?;
+    let definitions = match (flags.files.is_empty(), &flags.name) {
+        (true, None) => return Err(Failure::usage("Service registration requires at least one argument or flags.")),
+        (false, Some(_)) => return Err(Failure::usage("set either files or -name, not both")),
+        (true, Some(_)) => vec![from_flags(&flags)?],
+        (false, None) => defined(&flags.files)?,
+    };
+    for definition in &definitions {
+        let name = member(definition, "name").unwrap_or_default();
+        let doing = format!("Error registering service {name:?}");
+        api.put_json(&doing, Target::new("/v1/agent/service/register"), definition).await?;
+        print_line(format!("Registered service: {name}"))?;
+    }
+    Ok(0)
+}
+
+async fn deregister(flags: Deregister) -> CommandResult {
+    let api = flags.client.api()?;
+    let ids: Vec<String> = match (&flags.id, flags.files.is_empty()) {
+        (Some(id), true) => vec![id.clone()],
+        (None, false) => {
+            let id = |definition: &Value| member(definition, "id").or_else(|| member(definition, "name"));
+            defined(&flags.files)?.iter().filter_map(id).collect()
+        }
+        (Some(_), false) => return Err(Failure::usage("set either files or -id, not both")),
+        (None, true) => return Err(Failure::usage("Service deregistration requires at least one argument or flags.")),
+    };
+    for id in &ids {
+        let doing = format!("Error deregistering service {id:?}");
+        api.put(&doing, Target::of("/v1/agent/service/deregister/", id), "").await?;
+        print_line(format!("Deregistered service: {id}"))?;
+    }
+    Ok(0)
+}
+
+/// Adds the service to the config entry `exported-services`, unless the entry was changed in the meantime.
+async fn export(flags: Export) -> CommandResult {
+    if flags.consumer_peers.is_empty() {
+        return Err(Failure::usage("Missing the required -consumer-peers flag"));
+    }
+    let api = flags.client.api()?;
+    let path = "/v1/config/exported-services/default";
+    let found: Option<Value> =
+        api.json_if("Error reading config entry exported-services/default", Target::new(path)).await?;
+    let index = found.as_ref().map(|entry| text(entry, "ModifyIndex")).unwrap_or_else(|| "0".to_owned());
+    let mut services = found.map(|entry| rows(entry["Services"].clone())).unwrap_or_default();
+    let place = services.iter().position(|service| text(service, "Name") == flags.name);
+    let place = place.unwrap_or_else(|| {
+        services.push(json!({"Name": flags.name, "Consumers": []}));
+        services.len() - 1
+    });
+    let mut consumers = rows(services[place]["Consumers"].clone());
+    for peer in &flags.consumer_peers {
+        if !consumers.iter().any(|consumer| text(consumer, "Peer") == *peer) {
+            consumers.push(json!({"Peer": peer}));
+        }
+    }
+    services[place]["Consumers"] = Value::Array(consumers);
+    write_exported(&api, &services, &index).await?;
+    let peers = flags.consumer_peers.join(",");
+    print_line(format!("Successfully exported service {:?} to cluster peers {peers:?}", flags.name))?;
+    Ok(0)
+}
+
+async fn write_exported(api: &Api, services: &[Value], index: &str) -> Result<(), Failure> {
+    let entry = json!({"Kind": "exported-services", "Name": "default", "Services": services});
+    let doing = "Error writing config entry exported-services/default";
+    let answer = api.put_json(doing, Target::new("/v1/config").parameter("cas", index), &entry).await?;
+    match serde_json::from_slice(&answer.body) {
+        Ok(true) => Ok(()),
+        _ => Err(Failure::new(Kind::Conflict, "Error! the entry was changed by another client; try again")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn field_names_of_definitions_can_have_any_spelling() {
+        let definition = json!({"Name": "web", "id": "", "ADDRESS": "a"});
+        assert_eq!(member(&definition, "name").as_deref(), Some("web"));
+        assert_eq!(member(&definition, "id"), None);
+        assert_eq!(member(&definition, "address").as_deref(), Some("a"));
+    }
+}

@@ -1,0 +1,160 @@
+//! `snapshot`: saves, inspects and restores the registry.
+//!
+//! A snapshot is saved under a temporary name until its checksums are verified. Only a verified file is sent to a
+//! server. It contains every secret, so only its owner can read it.
+
+use std::fs::File;
+use std::io::{Read as _, Write as _};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use bytes::Bytes;
+use callboard_cluster::private_files;
+use callboard_proto::api::meta::INDEX;
+use callboard_registry::snapshot::{ARCHIVE_MAX, SnapshotMeta, read};
+use clap::{Args, Subcommand};
+use http::Method;
+use http::header::CONTENT_LENGTH;
+
+use crate::client::{ClientFlags, PATIENCE, Target, success};
+use crate::error::{CommandResult, Failure, Kind};
+use crate::flags::ShapeFlag;
+use crate::output::{cells, print_line, table, write};
+use crate::progress::{Progress, Unit};
+
+/// The timeout for a restore.
+const RESTORE_PATIENCE: Duration = Duration::from_secs(600);
+
+/// Save, restore and inspect snapshots of the registry
+#[derive(Debug, Args)]
+pub(crate) struct Snapshot {
+    #[command(subcommand)]
+    command: SnapshotCommand,
+}
+
+#[derive(Debug, Subcommand)]
+enum SnapshotCommand {
+    /// Save the registry to a file
+    Save(Saved),
+    /// Replace the whole registry by the contents of a file
+    Restore(Saved),
+    /// Verify a file and show its metadata
+    Inspect(Inspect),
+}
+
+#[derive(Debug, Args)]
+struct Saved {
+    #[command(flatten)]
+    client: ClientFlags,
+    /// Path of the snapshot
+    file: PathBuf,
+}
+
+#[derive(Debug, Args)]
+struct Inspect {
+    #[command(flatten)]
+    shape: ShapeFlag,
+    /// Path of the snapshot
+    file: PathBuf,
+}
+
+/// Runs a subcommand of `snapshot`.
+pub(crate) async fn run(snapshot: Snapshot) -> CommandResult {
+    match snapshot.command {
+        SnapshotCommand::Save(flags) => save(flags).await,
+        SnapshotCommand::Restore(flags) => restore(flags).await,
+        SnapshotCommand::Inspect(flags) => inspect(&flags),
+    }
+}
+
+fn failed<'a>(doing: &'a str, path: &'a Path) -> impl FnOnce(std::io::Error) -> Failure + 'a {
+    move |error| Failure::caused_by(Kind::Failed, format!("{doing} {}", path.display()), &error)
+}
+
+/// A verified archive.
+struct Verified {
+    meta: SnapshotMeta,
+    bytes: Vec<u8>,
+}
+
+/// Reads and verifies an archive as a server would.
+fn verified(path: &Path) -> Result<Verified, Failure> {
+    let file = File::open(path).map_err(failed("reading", path))?;
+    let mut bytes = Vec::new();
+    file.take(ARCHIVE_MAX as u64 + 1).read_to_end(&mut bytes).map_err(failed("reading", path))?;
+    if bytes.len() > ARCHIVE_MAX {
+        return Err(Failure::usage(format!("{} is larger than {ARCHIVE_MAX} bytes", path.display())));
+    }
+    let unpacked = read(&bytes).map_err(|error| {
+        Failure::caused_by(Kind::Failed, format!("Error verifying snapshot file {}", path.display()), &error)
+    })?;
+    Ok(Verified { meta: unpacked.meta, bytes })
+}
+
+async fn save(flags: Saved) -> CommandResult {
+    let api = flags.client.api()?;
+    let target = api.full(Target::new("/v1/snapshot"), true);
+    let doing = "Error saving snapshot";
+    let mut answer = api.client.request_streamed(Method::GET, &target, Bytes::new(), PATIENCE).await?;
+    if !answer.status.is_success() {
+        return Err(Failure::from_response(doing, &answer.whole().await?));
+    }
+    let index = answer.headers.get(INDEX).and_then(|value| value.to_str().ok()).map(str::to_owned);
+    let total = answer.headers.get(CONTENT_LENGTH).and_then(|value| value.to_str().ok()?.parse().ok());
+    let mut name = flags.file.clone().into_os_string();
+    name.push(".unverified");
+    let unverified = PathBuf::from(name);
+    let mut file = private_files::create(&unverified).map_err(failed("creating", &unverified))?;
+    let mut progress = Progress::new("saving", total, Unit::Bytes);
+    let fetched = async {
+        while let Some(piece) = answer.piece().await? {
+            file.write_all(&piece).map_err(failed("writing", &unverified))?;
+            progress.add(piece.len() as u64);
+        }
+        file.sync_all().map_err(failed("writing", &unverified))?;
+        let archive = verified(&unverified)?;
+        private_files::rename(&unverified, &flags.file).map_err(failed("writing", &flags.file))?;
+        Ok(archive)
+    };
+    let archive: Result<Verified, Failure> = fetched.await;
+    progress.end();
+    if archive.is_err() {
+        // A partial snapshot is useless. An error here must not hide the first one.
+        let _ = std::fs::remove_file(&unverified);
+    }
+    let archive = archive?;
+    let index = index.unwrap_or_else(|| archive.meta.index.to_string());
+    print_line(format!("Saved and verified snapshot to index {index}"))?;
+    Ok(0)
+}
+
+async fn restore(flags: Saved) -> CommandResult {
+    let Verified { bytes, .. } = verified(&flags.file)?;
+    let api = flags.client.api()?;
+    let length = bytes.len() as u64;
+    let mut progress = Progress::new("restoring", None, Unit::Bytes);
+    progress.add(length);
+    let answer = api.ask(Method::PUT, Target::new("/v1/snapshot"), bytes, RESTORE_PATIENCE).await;
+    progress.end();
+    success("Error restoring snapshot", answer?)?;
+    print_line("Restored snapshot")?;
+    Ok(0)
+}
+
+fn inspect(flags: &Inspect) -> CommandResult {
+    let Verified { meta, bytes } = verified(&flags.file)?;
+    if flags.shape.is_data() {
+        flags.shape.print(&serde_json::json!({"Meta": meta, "Size": bytes.len()}))?;
+        return Ok(0);
+    }
+    let rows = [
+        cells(["ID".to_owned(), meta.id]),
+        cells(["Index".to_owned(), meta.index.to_string()]),
+        cells(["Format".to_owned(), meta.format.to_string()]),
+        cells(["Version".to_owned(), meta.version]),
+        cells(["Size".to_owned(), bytes.len().to_string()]),
+        cells(["State".to_owned(), meta.size.to_string()]),
+    ];
+    write(table(&rows).as_bytes())?;
+    Ok(0)
+}

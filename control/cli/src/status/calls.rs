@@ -1,0 +1,71 @@
+//! The calls that SDKs and sidecars report: reads the leader's verdict, and turns it into problems with remedies.
+
+use callboard_node::traffic::{CallProblem, TrafficReport};
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+
+use super::report::{Calls, Report};
+use crate::client::{Api, Target};
+use crate::error::Failure;
+use crate::problem::{Area, Severity};
+use crate::sight::Sight;
+
+const ROUTE: &str = "/v1/traffic";
+
+/// Reads the traffic with its problems, by at most `requests` requests at a time; none if the leader does not collect it.
+///
+/// # Errors
+/// If the node cannot be reached.
+pub(super) async fn read(api: &Api, requests: usize) -> Result<Option<Sight<TrafficReport>>, Failure> {
+    let mut seen: Option<Sight<TrafficReport>> = api.look_if_known(Target::new(ROUTE)).await?;
+    // A leader of an earlier release has the figures, but no verdict.
+    let Some(traffic) = seen.as_mut().and_then(Sight::value_mut).filter(|traffic| traffic.problems.is_none()) else {
+        return Ok(seen);
+    };
+    let suspects = traffic.services.iter().filter(|row| row.error_share > 0.0 || row.ejected > 0);
+    let targets: Vec<Target> =
+        suspects.map(|row| Target::new(ROUTE).maybe("service", Some(row.service.as_str()))).collect();
+    let details = stream::iter(targets).map(|target| api.look::<TrafficReport>(target)).buffered(requests);
+    let mut problems = Vec::new();
+    for detail in details.try_collect::<Vec<_>>().await? {
+        let Some(detail) = detail.value() else { return Ok(Some(detail)) };
+        problems.extend(detail.estimated_problem());
+    }
+    traffic.problems = Some(problems);
+    Ok(seen)
+}
+
+/// Adds the success rate, and a problem for each service whose calls need attention.
+pub(super) fn judge(report: &mut Report, seen: &Sight<TrafficReport>) {
+    match seen {
+        // The cluster works without these figures.
+        Sight::Failed(reason) => report.add(
+            (Severity::Warning, Area::Calls),
+            "calls",
+            format!("cannot be read: {reason}"),
+            "see the log of the leader: callboard monitor",
+        ),
+        _ => report.note("calls", seen),
+    }
+    let Some(traffic) = seen.value() else { return };
+    let (rate, error_share) = traffic.total();
+    report.calls = Some(Calls { rate, error_share });
+    for problem in traffic.problems.iter().flatten() {
+        let severity = if problem.critical { Severity::Critical } else { Severity::Warning };
+        report.add(
+            (severity, Area::Calls),
+            format!("service {}", problem.service),
+            problem.sentence(),
+            remedy(problem),
+        );
+    }
+}
+
+fn remedy(problem: &CallProblem) -> String {
+    let service = &problem.service;
+    let first = match problem.instances.first() {
+        _ if problem.alike => "look at what the instances share: a dependency, a release, their load".to_owned(),
+        Some(worst) => format!("look at the log of {} on {}, and restart or drain it", worst.id, worst.node),
+        None => format!("callboard resolve {service} -explain says whether an instance can be called"),
+    };
+    format!("{first}; callboard top {service} shows callers and instances")
+}

@@ -1,0 +1,58 @@
+//! The flags and exit codes of `status`.
+
+use clap::Args;
+
+use super::facts;
+use super::judge::judge;
+use super::report::Report;
+use super::screen::screen;
+use crate::client::ClientFlags;
+use crate::error::{CommandResult, Failure, PARTLY_SEEN, PROBLEMS_FOUND};
+use crate::flags::ShapeFlag;
+use crate::output::write;
+
+/// Show the health of the cluster on one screen
+///
+/// Shows the leader, the servers and how far each is behind, the services that are not healthy or whose calls fail, and
+/// everything that needs attention. Any node can be asked, also while there is no leader.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Exit codes:
+  0  nothing is critical; there may be warnings
+  6  no agent answers
+  8  something is critical: no leader, a failed member, a critical check, failing calls, an expired certificate
+  9  nothing critical was seen, but the token may not see everything
+
+Examples:
+  callboard status
+  callboard status -http-addr 10.0.0.7:8500
+  callboard status -o json | jq -r '.Problems[].Text'
+  until callboard status > /dev/null; do sleep 1; done")]
+pub(crate) struct Status {
+    #[command(flatten)]
+    shape: ShapeFlag,
+    #[command(flatten)]
+    client: ClientFlags,
+}
+
+/// Reads and judges the state of the cluster.
+///
+/// # Errors
+/// If no agent answers.
+pub(crate) async fn examine(flags: &ClientFlags) -> Result<Report, Failure> {
+    Ok(judge(&Box::pin(facts::gather(flags)).await?))
+}
+
+/// Prints the report.
+pub(crate) async fn run(status: Status) -> CommandResult {
+    let report = examine(&status.client).await?;
+    match status.shape.is_data() {
+        true => status.shape.print(&report)?,
+        false => write(screen(&report, &status.shape.terminal()).as_bytes())?,
+    }
+    Ok(match (report.is_critical(), report.hidden.is_empty()) {
+        (true, _) => PROBLEMS_FOUND,
+        (false, false) => PARTLY_SEEN,
+        (false, true) => 0,
+    })
+}

@@ -1,0 +1,168 @@
+//! What a node says about its cluster. Only the public API is used, so any node can be asked.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::SystemTime;
+
+use callboard_node::traffic::TrafficReport;
+use callboard_proto::api::connect::CaRoots;
+use callboard_proto::api::health::{HealthCheck, ServiceEntry};
+use callboard_proto::api::operator::AutopilotHealth;
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+use super::calls;
+use crate::certificate::{Certificate, presented};
+use crate::check_output::fill_outputs;
+use crate::client::{Api, ClientFlags, Target};
+use crate::error::Failure;
+use crate::sight::Sight;
+
+/// How many requests run at the same time.
+const REQUESTS: usize = 8;
+
+/// Everything that a report is made from.
+#[derive(Debug)]
+pub(super) struct Facts {
+    /// The time, in seconds since 1970.
+    pub(super) now: i64,
+    /// The settings and statistics of the contacted node.
+    pub(super) node: Sight<Value>,
+    /// The leader's address; empty if there is none.
+    pub(super) leader: Sight<String>,
+    /// The addresses of the voters.
+    pub(super) voters: Sight<Vec<String>>,
+    pub(super) members: Sight<Vec<Member>>,
+    /// The leader's view of the servers.
+    pub(super) servers: Sight<AutopilotHealth>,
+    /// The checks that do not pass.
+    pub(super) checks: [Sight<Vec<HealthCheck>>; 2],
+    /// All services.
+    pub(super) services: Sight<BTreeMap<String, Value>>,
+    /// The instances of the services that have a check that does not pass.
+    pub(super) unhealthy: BTreeMap<String, Sight<Vec<ServiceEntry>>>,
+    /// The calls between services; none without a leader that collects them.
+    pub(super) traffic: Option<Sight<TrafficReport>>,
+    /// The roots of the service mesh.
+    pub(super) roots: Sight<CaRoots>,
+    /// The certificates that the contacted node presents, by address.
+    pub(super) certificates: Vec<(String, Result<Certificate, String>)>,
+}
+
+/// Gossip's statuses of a member.
+pub(super) const ALIVE: u8 = 1;
+pub(super) const FAILED: u8 = 4;
+
+/// A member of the cluster, as gossip knows it.
+#[derive(Debug, Clone, PartialEq, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct Member {
+    pub(crate) name: String,
+    pub(crate) addr: String,
+    pub(crate) port: u16,
+    pub(crate) status: u8,
+    #[serde(default)]
+    pub(crate) tags: BTreeMap<String, String>,
+}
+
+impl Member {
+    /// Whether it is a server.
+    pub(crate) fn is_server(&self) -> bool {
+        self.tags.get("role").is_some_and(|role| role == "consul")
+    }
+
+    /// Its status as a word.
+    pub(crate) fn status_word(&self) -> &'static str {
+        match self.status {
+            ALIVE => "alive",
+            2 => "leaving",
+            3 => "left",
+            FAILED => "failed",
+            _ => "unknown",
+        }
+    }
+
+    /// The address at which other servers reach a server.
+    pub(crate) fn server_address(&self) -> Option<String> {
+        let host = if self.addr.contains(':') { format!("[{}]", self.addr) } else { self.addr.clone() };
+        Some(format!("{host}:{}", self.tags.get("port")?))
+    }
+}
+
+/// Reads the facts.
+///
+/// # Errors
+/// If the node cannot be reached, or the flags are invalid.
+pub(super) async fn gather(flags: &ClientFlags) -> Result<Facts, Failure> {
+    let api = flags.api()?;
+    // An unreachable node fails here, once.
+    let leader: Sight<String> = api.look(Target::new("/v1/status/leader")).await?;
+    let has_leader = leader.value().is_some_and(|leader| !leader.is_empty());
+    let ((node, voters, members, services), (critical, warning), (servers, roots, traffic)) = tokio::try_join!(
+        async {
+            tokio::try_join!(
+                api.look(Target::new("/v1/agent/self")),
+                api.look(Target::new("/v1/status/peers")),
+                api.look(Target::new("/v1/agent/members")),
+                api.look(Target::new("/v1/catalog/services")),
+            )
+        },
+        async {
+            tokio::try_join!(
+                api.look(Target::new("/v1/health/state/critical")),
+                api.look(Target::new("/v1/health/state/warning")),
+            )
+        },
+        async {
+            tokio::try_join!(
+                of_leader(&api, has_leader, "/v1/operator/autopilot/health"),
+                of_leader(&api, has_leader, "/v1/connect/ca/roots"),
+                async { if has_leader { calls::read(&api, REQUESTS).await } else { Ok(None) } },
+            )
+        },
+    )?;
+    let mut checks = [critical, warning];
+    fill_outputs(&api, checks.iter_mut().filter_map(Sight::value_mut).flatten()).await?;
+    let unhealthy = unhealthy(&api, &checks).await?;
+    let settings = flags.settings_or_env();
+    let mut certificates = Vec::new();
+    for server in api.client.servers().iter().filter(|server| server.is_https()) {
+        certificates.push((server.authority().to_owned(), presented(&settings, server).await));
+    }
+    let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs();
+    let now = i64::try_from(now).unwrap_or(i64::MAX);
+    Ok(Facts { now, node, leader, voters, members, servers, checks, services, unhealthy, traffic, roots, certificates })
+}
+
+/// Reads what only the leader knows. Without one, a node waits for seconds before it says so.
+async fn of_leader<T: DeserializeOwned>(api: &Api, has_leader: bool, path: &str) -> Result<Sight<T>, Failure> {
+    match has_leader {
+        true => api.look(Target::new(path)).await,
+        false => Ok(Sight::Failed("there is no leader".to_owned())),
+    }
+}
+
+/// Reads the instances of every service that has, or runs on a node that has, a check that does not pass.
+async fn unhealthy(
+    api: &Api,
+    checks: &[Sight<Vec<HealthCheck>>],
+) -> Result<BTreeMap<String, Sight<Vec<ServiceEntry>>>, Failure> {
+    let checks: Vec<&HealthCheck> = checks.iter().filter_map(Sight::value).flatten().collect();
+    let mut names: BTreeSet<String> =
+        checks.iter().map(|check| check.service.to_string()).filter(|name| !name.is_empty()).collect();
+    let nodes: BTreeSet<&str> =
+        checks.iter().filter(|check| check.service.as_str().is_empty()).map(|check| check.node.as_str()).collect();
+    let on_nodes =
+        stream::iter(nodes).map(|node| api.look::<Value>(Target::of("/v1/catalog/node/", node))).buffered(REQUESTS);
+    for node in on_nodes.try_collect::<Vec<_>>().await? {
+        let services = node.value().and_then(|node| node["Services"].as_object());
+        let service = |instance: &Value| instance["Service"].as_str().map(str::to_owned);
+        names.extend(services.into_iter().flat_map(|services| services.values()).filter_map(service));
+    }
+    let read = stream::iter(names).map(|name| async move {
+        let seen = api.look(Target::of("/v1/health/service/", &name)).await?;
+        Ok((name, seen))
+    });
+    read.buffered(REQUESTS).try_collect().await
+}

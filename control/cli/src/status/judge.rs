@@ -1,0 +1,330 @@
+//! Decides what of the facts needs attention. Pure.
+
+use callboard_proto::CheckStatus;
+use callboard_proto::api::health::{HealthCheck, ServiceEntry};
+use callboard_proto::api::operator::ServerHealth;
+use callboard_proto::check::{AggregatedStatus, NODE_MAINTENANCE, SERF_HEALTH, SERVICE_MAINTENANCE};
+
+use super::calls;
+use super::facts::{ALIVE, FAILED, Facts, Member};
+use super::report::{Report, Server, Service, Voters};
+use crate::certificate::{Certificate, Validity};
+use crate::check_output::first_line;
+use crate::problem::{Area, Severity};
+use crate::sight::Sight;
+
+/// Judges the facts.
+pub(crate) fn judge(facts: &Facts) -> Report {
+    let mut report = Report::default();
+    if let Some(node) = facts.node.value() {
+        let text = |name: &str| node["Config"][name].as_str().unwrap_or_default().to_owned();
+        (report.node, report.datacenter) = (text("NodeName"), text("Datacenter"));
+    }
+    report.note("the contacted node", &facts.node);
+    members(&mut report, facts);
+    leader(&mut report, facts);
+    services(&mut report, facts);
+    if let Some(traffic) = &facts.traffic {
+        calls::judge(&mut report, traffic);
+    }
+    checks(&mut report, facts);
+    certificates(&mut report, facts);
+    report.problems.sort_by_key(|problem| problem.severity);
+    report
+}
+
+/// The leader and the quorum, which can be told without any permission but that to see the members.
+fn leader(report: &mut Report, facts: &Facts) {
+    let members = facts.members.value().map(Vec::as_slice).unwrap_or_default();
+    let at = |address: &str| members.iter().find(|member| member.server_address().as_deref() == Some(address));
+    let voters = facts.voters.value().map(Vec::as_slice).unwrap_or_default();
+    let alive = voters.iter().filter(|voter| at(voter).is_some_and(|member| member.status == ALIVE)).count();
+    let alive = matches!(facts.members, Sight::Seen { is_filtered: false, .. }).then_some(alive);
+    report.voters = Voters { known: voters.len(), alive, quorum: voters.len() / 2 + 1 };
+    let Voters { known, quorum, .. } = report.voters;
+    match &facts.leader {
+        Sight::Seen { value, .. } if !value.is_empty() => {
+            report.leader = Some(at(value).map_or_else(|| value.clone(), |member| member.name.clone()));
+        }
+        Sight::Seen { .. } => {
+            let (text, remedy) = no_leader(&report.voters);
+            report.add((Severity::Critical, Area::Cluster), "leader", text, remedy);
+        }
+        Sight::Denied(_) | Sight::Failed(_) => report.note("the leader", &facts.leader),
+    }
+    if let Some(alive) = alive.filter(|alive| report.leader.is_some() && known > 2 && *alive == quorum) {
+        let text = format!("no further server may fail: {alive} of {known} voters are alive");
+        report.add((Severity::Warning, Area::Cluster), "quorum", text, "start or replace the missing servers");
+    }
+}
+
+/// Why there is no leader, and what to do.
+fn no_leader(voters: &Voters) -> (String, &'static str) {
+    let Voters { known, alive, quorum } = voters;
+    if *known == 0 {
+        let text = "there is none, and this node knows no server: writes fail";
+        return (text.to_owned(), "start the servers; retry_join must name them, and bootstrap_expect their number");
+    }
+    if let Some(alive) = alive.filter(|alive| alive < quorum) {
+        return (
+            format!("there is none, because {alive} of {known} voters are alive and {quorum} are needed: writes fail"),
+            "start the missing servers; if they are lost for good, see \"Lost majority\" in cluster.md",
+        );
+    }
+    let text = "there is none at the moment: writes fail until one is elected";
+    (text.to_owned(), "wait a few seconds; if it lasts, check port 8300 (TCP) between the servers")
+}
+
+fn members(report: &mut Report, facts: &Facts) {
+    let members = facts.members.value().map(Vec::as_slice).unwrap_or_default();
+    let health = facts.servers.value().map(|health| health.servers.as_slice()).unwrap_or_default();
+    let last = health.iter().find(|server| server.leader).map(|leader| leader.last_index);
+    for member in members {
+        if member.status == FAILED {
+            let kind = if member.is_server() { "server" } else { "node" };
+            report.add(
+                (Severity::Critical, Area::Cluster),
+                format!("{kind} {}", member.name),
+                format!("down, no answer at {}:{}", member.addr, member.port),
+                format!(
+                    "start it, and open its port {} (TCP and UDP); if it is gone: callboard force-leave {}",
+                    member.port, member.name
+                ),
+            );
+        }
+        if member.is_server() {
+            let known = health.iter().find(|server| *server.name == *member.name);
+            if let Some(server) = known.filter(|server| !server.healthy && member.status == ALIVE) {
+                let text = match last.map(|last| last.saturating_sub(server.last_index)) {
+                    Some(behind) if behind > 0 => format!("too slow: {behind} log entries behind the leader"),
+                    _ => "not healthy yet, or too slow to answer the leader".to_owned(),
+                };
+                report.add(
+                    (Severity::Warning, Area::Cluster),
+                    format!("server {}", member.name),
+                    text,
+                    "wait a minute after a start; otherwise check its disk, its load and port 8300 (TCP)",
+                );
+            }
+            report.servers.push(server(member, known, last));
+        } else {
+            report.clients.alive += usize::from(member.status == ALIVE);
+            report.clients.failed += usize::from(member.status == FAILED);
+        }
+    }
+    report.servers.sort_by(|a, b| a.name.cmp(&b.name));
+    report.note("members", &facts.members);
+    match &facts.servers {
+        // Only the leader knows this, and its absence is a problem of its own.
+        Sight::Failed(_) => {}
+        seen => report.note("how far the servers are behind", seen),
+    }
+}
+
+fn server(member: &Member, health: Option<&ServerHealth>, last: Option<u64>) -> Server {
+    Server {
+        name: member.name.clone(),
+        address: member.server_address().unwrap_or_default(),
+        status: member.status_word(),
+        role: match health {
+            None => "",
+            Some(server) if server.leader => "leader",
+            Some(server) if server.voter => "voter",
+            Some(_) => "non-voter",
+        },
+        behind: health.and_then(|server| Some(last?.saturating_sub(server.last_index))),
+        last_contact: match health {
+            Some(server) if !server.leader && server.last_contact.0 < i64::MAX => server.last_contact.to_string(),
+            _ => String::new(),
+        },
+        release: member.tags.get("release").or_else(|| member.tags.get("build")).cloned().unwrap_or_default(),
+    }
+}
+
+fn services(report: &mut Report, facts: &Facts) {
+    let all = facts.services.value().map_or(0, |services| services.len());
+    for (name, entries) in &facts.unhealthy {
+        report.note("services", entries);
+        let entries = entries.value().map(Vec::as_slice).unwrap_or_default();
+        // Maintenance is deliberate, so it does not hide the status of the other instances.
+        let worst = entries.iter().map(ServiceEntry::status).max_by_key(|status| match status {
+            AggregatedStatus::Maintenance => 1,
+            AggregatedStatus::Status(CheckStatus::Passing) => 0,
+            AggregatedStatus::Status(CheckStatus::Warning) => 2,
+            AggregatedStatus::Status(CheckStatus::Critical) => 3,
+        });
+        let services = &mut report.services;
+        match worst {
+            None | Some(AggregatedStatus::Status(CheckStatus::Passing)) => continue,
+            Some(AggregatedStatus::Status(CheckStatus::Warning)) => services.warning += 1,
+            Some(AggregatedStatus::Status(CheckStatus::Critical)) => services.critical += 1,
+            Some(AggregatedStatus::Maintenance) => services.maintenance += 1,
+        }
+        let is_usable = |entry: &&ServiceEntry| {
+            matches!(entry.status(), AggregatedStatus::Status(CheckStatus::Passing | CheckStatus::Warning))
+        };
+        let usable = entries.iter().filter(is_usable).count();
+        let (instances, status) = (entries.len(), worst.map_or("", AggregatedStatus::as_str));
+        services.unhealthy.push(Service { name: name.clone(), status, instances, usable });
+        if usable == 0 {
+            report.add(
+                (Severity::Critical, Area::Services),
+                format!("service {name}"),
+                format!("none of its {instances} instances can be called"),
+                format!("callboard doctor {name}"),
+            );
+        }
+    }
+    let services = &mut report.services;
+    services.passing = all.saturating_sub(services.warning + services.critical + services.maintenance);
+    report.note("services", &facts.services);
+}
+
+fn checks(report: &mut Report, facts: &Facts) {
+    let is_down = |node: &str| {
+        let members = facts.members.value().into_iter().flatten();
+        members.into_iter().any(|member| member.status == FAILED && member.name == node)
+    };
+    let found: Vec<&HealthCheck> = facts.checks.iter().filter_map(Sight::value).flatten().collect();
+    for check in found {
+        let is_maintenance =
+            check.id.as_str() == NODE_MAINTENANCE || check.id.as_str().starts_with(SERVICE_MAINTENANCE);
+        // The member itself is reported.
+        if check.id.as_str() == SERF_HEALTH && is_down(check.node.as_str()) {
+            continue;
+        }
+        let subject = match check.instance.as_str() {
+            "" => format!("node {}", check.node),
+            instance => format!("{instance} on {}", check.node),
+        };
+        let output = if is_maintenance { &check.notes } else { &check.output };
+        let line = first_line(output);
+        let (severity, text) = match check.status {
+            _ if is_maintenance => (Severity::Warning, format!("in maintenance: {line}")),
+            CheckStatus::Critical => (Severity::Critical, format!("{}: {line}", check.name)),
+            CheckStatus::Warning | CheckStatus::Passing => (Severity::Warning, format!("{}: {line}", check.name)),
+        };
+        let remedy = match (is_maintenance, check.instance.as_str()) {
+            (true, "") => "callboard maint -disable, at that node".to_owned(),
+            (true, instance) => format!("callboard maint -disable -service {instance}, at that node"),
+            (false, "") => "look at the node".to_owned(),
+            (false, _) => format!("callboard doctor {}", check.service),
+        };
+        report.add((severity, Area::Services), subject, text, remedy);
+    }
+    facts.checks.iter().for_each(|checks| report.note("checks", checks));
+}
+
+fn certificates(report: &mut Report, facts: &Facts) {
+    // A node without a service mesh has no roots.
+    let roots = facts.roots.value().map(|roots| roots.roots.as_slice()).unwrap_or_default();
+    let active = roots.iter().filter(|root| root.active).filter_map(|root| Certificate::from_pem(&root.root_cert));
+    for root in active {
+        certificate(report, Area::Mesh, "authority of the service mesh", &root, facts.now);
+    }
+    for (address, presented) in &facts.certificates {
+        match presented {
+            Ok(presented) => certificate(report, Area::Tls, &format!("certificate of {address}"), presented, facts.now),
+            Err(reason) => report.add(
+                (Severity::Warning, Area::Tls),
+                format!("certificate of {address}"),
+                format!("cannot be read: {reason}"),
+                "see the log of the node",
+            ),
+        }
+    }
+}
+
+fn certificate(report: &mut Report, area: Area, subject: &str, certificate: &Certificate, now: i64) {
+    let (severity, text, remedy) = match certificate.validity(now) {
+        Validity::Valid => return,
+        Validity::EndsSoon => (Severity::Warning, format!("expires {}", certificate.end(now)), "replace it before"),
+        Validity::Ended => (Severity::Critical, format!("expired {}", certificate.end(now)), "replace it"),
+        Validity::NotYet => (Severity::Critical, "is not valid yet".to_owned(), "compare the clocks"),
+    };
+    report.add((severity, area), subject, text, remedy);
+}
+
+#[cfg(test)]
+mod tests {
+    use serde::de::DeserializeOwned;
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn seen<T: DeserializeOwned>(value: Value) -> Sight<T> {
+        Sight::Seen { value: serde_json::from_value(value).unwrap(), is_filtered: false }
+    }
+
+    /// Three servers, of which the statuses are given.
+    fn facts(statuses: [u8; 3], leader: &str) -> Facts {
+        let member = |(place, status): (usize, u8)| {
+            json!({"Name": format!("n{place}"), "Addr": "10.0.0.1", "Port": 1, "Status": status,
+                "Tags": {"role": "consul", "port": place.to_string(), "release": "0.3.0"}})
+        };
+        Facts {
+            now: 0,
+            node: seen(json!({"Config": {"NodeName": "n0", "Datacenter": "dc1"}})),
+            leader: seen(json!(leader)),
+            voters: seen(json!(["10.0.0.1:0", "10.0.0.1:1", "10.0.0.1:2"])),
+            members: seen(statuses.into_iter().enumerate().map(member).collect()),
+            servers: Sight::Failed("no leader".into()),
+            checks: [seen(json!([])), seen(json!([]))],
+            services: seen(json!({"consul": [], "web": []})),
+            unhealthy: [].into(),
+            traffic: None,
+            roots: Sight::Failed("off".into()),
+            certificates: Vec::new(),
+        }
+    }
+
+    fn texts(report: &Report) -> Vec<String> {
+        report.problems.iter().map(|problem| format!("{}: {}", problem.subject, problem.text)).collect()
+    }
+
+    #[test]
+    fn a_healthy_cluster_has_no_problems() {
+        let report = judge(&facts([1, 1, 1], "10.0.0.1:2"));
+        assert_eq!((texts(&report), report.leader.as_deref()), (Vec::new(), Some("n2")));
+        assert!(report.hidden.is_empty() && report.services.passing == 2);
+    }
+
+    #[test]
+    fn a_lost_quorum_is_told_by_gossip() {
+        let report = judge(&facts([1, 4, 4], ""));
+        let expect = "leader: there is none, because 1 of 3 voters are alive and 2 are needed: writes fail";
+        assert!(texts(&report).iter().any(|text| text == expect) && report.is_critical(), "{report:?}");
+        let report = judge(&facts([1, 1, 4], "10.0.0.1:0"));
+        let texts = texts(&report);
+        assert_eq!(texts[0], "server n2: down, no answer at 10.0.0.1:1");
+        assert!(texts[1].contains("no further server may fail: 2 of 3"), "{texts:?}");
+    }
+
+    #[test]
+    fn a_failed_check_shows_the_first_line_of_its_output() {
+        let mut facts = facts([1, 1, 1], "10.0.0.1:0");
+        let check = json!({"Node": "n1", "CheckID": "c", "Name": "http", "Status": "critical",
+            "ServiceID": "web-1", "ServiceName": "web", "Output": "\n refused \nmore"});
+        facts.checks[0] = seen(json!([check]));
+        let entry = json!({"Node": {"Node": "n1", "Address": "a"},
+            "Service": {"ID": "web-1", "Service": "web", "Port": 1, "Address": ""}, "Checks": [check]});
+        facts.unhealthy.insert("web".into(), seen(json!([entry])));
+        let report = judge(&facts);
+        assert_eq!(
+            texts(&report),
+            ["service web: none of its 1 instances can be called", "web-1 on n1: http: refused"]
+        );
+        assert_eq!((report.services.critical, report.services.passing), (1, 1));
+    }
+
+    #[test]
+    fn what_the_token_may_not_see_is_named() {
+        let mut facts = facts([1, 1, 1], "10.0.0.1:0");
+        facts.servers = Sight::Denied("lacks permission 'operator:read'".into());
+        facts.services = Sight::Seen { value: [].into(), is_filtered: true };
+        let report = judge(&facts);
+        let hidden: Vec<_> = report.hidden.iter().map(|hidden| hidden.what).collect();
+        assert_eq!(hidden, ["how far the servers are behind", "services"]);
+        assert!(!report.is_critical());
+    }
+}

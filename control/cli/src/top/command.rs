@@ -1,0 +1,126 @@
+//! The flags of `top`, and its loop of reading and drawing.
+
+use std::time::{Duration, Instant};
+
+use callboard_node::text::mask::mask;
+use callboard_proto::api::meta::FILTERED_BY_ACLS;
+use clap::Args;
+use http::{Method, StatusCode};
+use tokio::signal::unix::SignalKind;
+
+use super::display::Display;
+use super::screen::{Order, Reading, View, screen};
+use crate::client::{Api, ClientFlags, Target, decode, success};
+use crate::error::{CommandResult, Failure, Kind};
+use crate::flags::{ShapeFlag, listen};
+use crate::output::{printable_cell, write};
+use crate::terminal::{Terminal, Tone};
+
+/// The pause between two reads.
+const PAUSE: Duration = Duration::from_secs(1);
+/// How long the agent may take.
+const ANSWER_MAX: Duration = Duration::from_secs(10);
+/// Figures older than this are marked.
+const FRESH: Duration = Duration::from_secs(3);
+const KEYS: &str = "q quit   c callers   sort: r rate  e errors  l latency  n name";
+const CTRL_C: u8 = 3;
+
+/// Show the live success rate, volume and latency of calls between services
+///
+/// The figures are those that SDKs and sidecars report every five seconds. On a terminal the screen follows them until q is
+/// pressed; otherwise they are printed once.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  callboard top
+  callboard top payments
+  callboard top -caller web -sort errors
+  callboard top -o json | jq '.Edges[] | select(.ErrorShare > 0.01)'")]
+pub(crate) struct Top {
+    /// Show the callers and the endpoints of this service
+    service: Option<String>,
+    /// Count only the calls that this service makes
+    #[arg(long, value_name = "NAME")]
+    caller: Option<String>,
+    /// Show a row for each caller of a service
+    #[arg(long)]
+    by_caller: bool,
+    /// Order of the rows
+    #[arg(long, value_enum, default_value = "rate")]
+    sort: Order,
+    /// Print the figures once, also on a terminal
+    #[arg(long)]
+    once: bool,
+    #[command(flatten)]
+    shape: ShapeFlag,
+    #[command(flatten)]
+    client: ClientFlags,
+}
+
+/// Prints or follows the figures.
+pub(crate) async fn run(top: Top) -> CommandResult {
+    let api = top.client.api()?;
+    let reading = read(&api, &top, Duration::ZERO).await?;
+    let view = View { order: top.sort, by_caller: top.by_caller || top.service.is_some(), lines: usize::MAX };
+    if top.shape.is_data() {
+        top.shape.print(&reading.report)?;
+    } else if top.once || !Display::is_available() {
+        write(screen(&reading, view, &top.shape.terminal()).as_bytes())?;
+    } else {
+        follow(&api, &top, reading, view).await?;
+    }
+    Ok(0)
+}
+
+async fn read(api: &Api, top: &Top, after: Duration) -> Result<Reading, Failure> {
+    const DOING: &str = "reading the traffic";
+    tokio::time::sleep(after).await;
+    let target = Target::new("/v1/traffic").maybe("service", top.service.as_deref());
+    let answer = api.ask(Method::GET, target.maybe("caller", top.caller.as_deref()), "", ANSWER_MAX).await?;
+    if answer.status == StatusCode::NOT_FOUND {
+        let failure = Failure::new(Kind::Failed, "the agent or its leader does not collect traffic summaries");
+        return Err(failure.hint("Consul and earlier releases of Callboard do not; upgrade the servers"));
+    }
+    let answer = success(DOING, answer)?;
+    Ok(Reading { report: decode(DOING, &answer)?, filtered: answer.header(FILTERED_BY_ACLS) == Some("true") })
+}
+
+/// Draws until the user ends it. While reads fail, the last figures stay with their age.
+async fn follow(api: &Api, top: &Top, mut reading: Reading, mut view: View) -> Result<(), Failure> {
+    let (mut interrupt, mut terminate) = (listen(SignalKind::interrupt())?, listen(SignalKind::terminate())?);
+    let mut resized = listen(SignalKind::window_change())?;
+    let mut display = Display::open()?;
+    let (mut read_at, mut problem) = (Instant::now(), None::<String>);
+    let mut next = Box::pin(read(api, top, PAUSE));
+    loop {
+        let (terminal, age) = (Terminal::of_stdout(), read_at.elapsed());
+        let footer = match problem.as_deref().or((age > FRESH).then_some("waiting for the agent")) {
+            Some(problem) => terminal.paint(Tone::Bad, &format!("figures of {} s ago; {problem}", age.as_secs())),
+            None => terminal.paint(Tone::Faint, KEYS),
+        };
+        view.lines = Display::height() - 1;
+        Display::draw(&screen(&reading, view, &terminal), &footer)?;
+        tokio::select! {
+            result = &mut next => {
+                match result {
+                    Ok(new) => (reading, read_at, problem) = (new, Instant::now(), None),
+                    Err(failure) => problem = Some(printable_cell(&mask(&failure.text))),
+                }
+                next.set(read(api, top, PAUSE));
+            }
+            key = display.keys.recv() => match key {
+                None | Some(b'q' | CTRL_C) => return Ok(()),
+                Some(b'c') => view.by_caller = !view.by_caller,
+                Some(b'r') => view.order = Order::Rate,
+                Some(b'e') => view.order = Order::Errors,
+                Some(b'l') => view.order = Order::Latency,
+                Some(b'n') => view.order = Order::Name,
+                Some(_) => {}
+            },
+            () = tokio::time::sleep(2 * PAUSE) => {}
+            _ = resized.recv() => {}
+            _ = interrupt.recv() => return Ok(()),
+            _ = terminate.recv() => return Ok(()),
+        }
+    }
+}

@@ -1,0 +1,27 @@
+//! `version`: the version of this program and of the Consul API it supports.
+
+use callboard_cluster::identity::VERSION;
+use clap::Args;
+use serde_json::json;
+
+use crate::error::{CommandResult, ExitCodes};
+use crate::flags::ShapeFlag;
+use crate::output::print_line;
+
+/// Print the version of this program and of the Consul API it supports
+#[derive(Debug, Args)]
+pub(crate) struct Version {
+    #[command(flatten)]
+    shape: ShapeFlag,
+}
+
+/// Prints the version. Scripts for Consul read it from the first line.
+pub(crate) fn run(version: &Version, exit_codes: ExitCodes) -> CommandResult {
+    let own = env!("CARGO_PKG_VERSION");
+    match exit_codes {
+        _ if version.shape.is_data() => version.shape.print(&json!({"Version": VERSION, "Callboard": own}))?,
+        ExitCodes::Consul => print_line(format!("Consul v{VERSION}\nCallboard v{own}"))?,
+        ExitCodes::Own => print_line(format!("Callboard v{own}\nConsul v{VERSION} interface"))?,
+    }
+    Ok(0)
+}

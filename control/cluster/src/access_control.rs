@@ -1,0 +1,51 @@
+//! Access control as the cluster needs it: what a server checks before it answers a client agent.
+//!
+//! The HTTP API implements it, because it knows the rights that each request needs.
+
+use std::pin::Pin;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use callboard_proto::acl::rows::SecretHash;
+use callboard_registry::{Command, Registry};
+use http::{Request, Response};
+use hyper::body::Incoming;
+
+use crate::acl::{AccessRules, Secret};
+
+/// A client agent that sent a request.
+#[derive(Debug, Clone, Default)]
+pub struct Agent {
+    /// Its node name; empty if it did not say so.
+    pub name: String,
+    /// The token that the request acts with; none is the anonymous one.
+    pub token: Option<Secret>,
+}
+
+/// The response to a request of an agent's client.
+pub type AgentResponse<'a> = Pin<Box<dyn Future<Output = Response<Bytes>> + Send + 'a>>;
+
+/// Answers a question about a DNS name that a client sent to an agent, from a state of the registry. Fails when the question
+/// cannot be decoded.
+pub type NameLookup = Box<dyn Fn(Arc<Registry>, &Agent, &[u8]) -> Result<Vec<u8>, String> + Send + Sync>;
+
+/// Answers a gRPC stream that a client opened at an agent.
+pub type StreamHandler =
+    Box<dyn Fn(Request<Incoming>) -> Pin<Box<dyn Future<Output = Response<tonic::body::Body>> + Send>> + Send + Sync>;
+
+/// Decides what callers may do.
+pub trait AccessControl: Send + Sync {
+    /// The settings that apply on this node.
+    fn rules(&self) -> AccessRules;
+    /// The token of this node's own requests.
+    fn own_token(&self) -> Secret;
+    /// The tokens of this node, by their hashes.
+    fn own_tokens(&self) -> Vec<SecretHash>;
+    /// Checks that a client agent may write these commands.
+    ///
+    /// # Errors
+    /// Names the missing permission.
+    fn permit(&self, agent: &Agent, commands: &[Command]) -> Result<(), String>;
+    /// Answers an HTTP request that a client sent to an agent.
+    fn answer(&self, agent: Agent, request: Request<Incoming>) -> AgentResponse<'_>;
+}

@@ -1,0 +1,51 @@
+//! Asks the leader for its access control settings, again whenever another node leads.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio_util::sync::CancellationToken;
+use tracing::debug;
+
+use super::cluster_rules::LeaderRules;
+use super::resolver::Acl;
+use crate::Cluster;
+
+/// How often the settings are read again. A server changes them only by a restart.
+const INTERVAL: Duration = Duration::from_secs(10);
+/// The pause after a failure.
+const RETRY: Duration = Duration::from_millis(100);
+
+/// Runs until stopped.
+pub async fn follow_leader(acl: Arc<Acl>, cluster: Cluster, stop: CancellationToken) {
+    let mut status = cluster.subscribe();
+    loop {
+        let (leads, leader) = {
+            let status = status.borrow_and_update();
+            (status.ready, status.leader.clone())
+        };
+        let answer = match (leads, &leader) {
+            (true, _) => Some(LeaderRules::Own),
+            (false, None) => None,
+            (false, Some(_)) => match cluster.leader_access_rules().await {
+                Ok(rules) => Some(rules.map_or(LeaderRules::Own, LeaderRules::Are)),
+                Err(error) => {
+                    let error = &error as &dyn std::error::Error;
+                    debug!(error, "reading the leader's access control settings failed; retrying");
+                    None
+                }
+            },
+        };
+        if let Some(rules) = answer {
+            acl.set_leader_rules(rules);
+        }
+        tokio::select! {
+            () = stop.cancelled() => return,
+            changed = status.wait_for(|status| status.ready != leads || status.leader != leader) => {
+                if changed.is_err() {
+                    return;
+                }
+            }
+            () = tokio::time::sleep(if answer.is_some() { INTERVAL } else { RETRY }) => {}
+        }
+    }
+}

@@ -1,0 +1,444 @@
+//! Resolves a token to its permissions.
+//!
+//! Results are cached until the token, a policy or a role changes; changes to other tokens do not matter. When the
+//! cache is full, it is emptied.
+
+use std::collections::HashMap;
+use std::path::PathBuf;
+use std::sync::{Arc, LazyLock, OnceLock};
+use std::time::Duration;
+
+use callboard_proto::Index;
+use callboard_proto::acl::rows::{
+    ANONYMOUS, ANONYMOUS_SECRET, MANAGEMENT, PolicyRow, READ_ONLY, SecretHash, Sources, TokenRow,
+};
+use callboard_proto::acl::templates::{self, Template};
+use callboard_proto::acl::{Authority, Fallback, Grant, InvalidRules, Label, Resource, Rule, RuleSet};
+use callboard_proto::text::Text;
+use callboard_registry::{AclTopic, Registry};
+use parking_lot::{Mutex, RwLock};
+use tracing::error;
+
+use super::access::{Access, Rights};
+use super::cluster_rules::{AccessRules, LeaderRules};
+use super::secret::{same, sha256};
+use super::{AgentTokens, Secret, TokenUse, UnwritableTokens, expiry};
+use crate::Cluster;
+
+/// The most tokens in the cache.
+const CACHED_MAX: usize = 8192;
+/// The most parsed policies in the cache.
+const PARSED_MAX: usize = 4096;
+
+/// Settings of access control.
+#[derive(Debug, Clone, Default)]
+pub struct AclSettings {
+    /// Whether access control is on.
+    pub enabled: bool,
+    /// What applies where no rule matches.
+    pub fallback: Fallback,
+    /// Whether listing keys needs the permission `key:list`, instead of leaving out unreadable keys.
+    pub key_list_policy: bool,
+    /// Whether only the hashes of secrets are stored, and no secret is shown to others; `None` leaves the cluster as it is.
+    pub hide_secrets: Option<bool>,
+    /// The datacenter: a policy may be limited to others.
+    pub datacenter: Text,
+    /// The name of this node.
+    pub node_name: Text,
+    /// The configured secret of the initial management token.
+    pub initial_management: Option<Secret>,
+    /// The tokens of this node.
+    pub tokens: AgentTokens,
+    /// Where replaced tokens are stored; `None` keeps them in memory.
+    pub tokens_file: Option<PathBuf>,
+    /// The file in which an operator allows another bootstrap.
+    pub reset_file: Option<PathBuf>,
+    /// The shortest and the longest lifetime of a token that expires.
+    pub expiration: Option<(Duration, Duration)>,
+}
+
+/// The token does not exist. Clients match on the text.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("ACL not found")]
+pub struct UnknownToken;
+
+/// Resolves tokens for this control node.
+pub struct Acl {
+    settings: AclSettings,
+    leader: RwLock<LeaderRules>,
+    /// Where to see whether the cluster has tokens, until the leader has answered.
+    cluster: OnceLock<Cluster>,
+    anonymous: SecretHash,
+    tokens: RwLock<AgentTokens>,
+    kept: Mutex<HashMap<SecretHash, CachedRights>>,
+    read: Mutex<HashMap<(Text, Index), Arc<RuleSet>>>,
+}
+
+/// Cached permissions, and the state in which they are valid.
+#[derive(Debug, Clone)]
+struct CachedRights {
+    stamp: StateVersion,
+    token: Option<Arc<TokenRow>>,
+    rights: Arc<Rights>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct StateVersion {
+    rules: AccessRules,
+    restore_generation: u64,
+    policies: Index,
+    roles: Index,
+}
+
+impl Acl {
+    /// Reads the stored agent tokens.
+    ///
+    /// # Errors
+    /// If the token file exists and cannot be read.
+    pub fn new(settings: AclSettings) -> Result<Acl, UnwritableTokens> {
+        let mut tokens = settings.tokens.clone();
+        if let Some(path) = settings.tokens_file.as_ref().filter(|_| settings.enabled) {
+            tokens.read(path)?;
+        }
+        Ok(Acl {
+            settings,
+            leader: RwLock::default(),
+            cluster: OnceLock::new(),
+            anonymous: sha256(ANONYMOUS_SECRET.as_bytes()),
+            tokens: RwLock::new(tokens),
+            kept: Mutex::default(),
+            read: Mutex::default(),
+        })
+    }
+
+    /// Connects access control to the cluster. Until the leader has answered, a registry with the built-in policies counts
+    /// as one that denies by default. Called once, before the node serves requests; later calls have no effect.
+    pub fn attach(&self, cluster: &Cluster) {
+        if cluster.is_leader() {
+            self.set_leader_rules(LeaderRules::Own);
+        }
+        let _ = self.cluster.set(cluster.clone());
+    }
+
+    /// Records the leader's settings.
+    pub fn set_leader_rules(&self, rules: LeaderRules) {
+        *self.leader.write() = rules;
+    }
+
+    /// The settings that apply: this node's own and the leader's, whichever allow less.
+    #[must_use]
+    pub fn rules(&self) -> AccessRules {
+        let own = AccessRules {
+            enabled: self.settings.enabled,
+            denies_by_default: self.settings.fallback == Fallback::Deny,
+            key_list_policy: self.settings.key_list_policy,
+        };
+        let leader = *self.leader.read();
+        match leader {
+            LeaderRules::Own => own,
+            LeaderRules::Are(rules) => own.and(rules),
+            LeaderRules::Unknown => {
+                if self.cluster.get().is_some_and(Cluster::is_guarded) {
+                    own.and(AccessRules::CLOSED)
+                } else {
+                    own
+                }
+            }
+        }
+    }
+
+    /// Whether another node leads and has access control.
+    #[must_use]
+    pub fn is_leader_guarded(&self) -> bool {
+        matches!(*self.leader.read(), LeaderRules::Are(rules) if rules.enabled)
+    }
+
+    /// Whether access control is on.
+    #[must_use]
+    pub fn is_enabled(&self) -> bool {
+        self.rules().enabled
+    }
+
+    /// What applies where no rule matches.
+    #[must_use]
+    pub fn fallback(&self) -> Fallback {
+        self.rules().fallback()
+    }
+
+    /// The token that a caller acts with, for a request that another node answers: its own, this node's default token, or
+    /// the anonymous one.
+    #[must_use]
+    pub fn token_of(&self, given: Option<&Secret>) -> Secret {
+        let default = || self.tokens.read().get(TokenUse::Default).cloned();
+        static NONE: LazyLock<Secret> = LazyLock::new(|| Secret::new(ANONYMOUS_SECRET));
+        given.cloned().or_else(default).unwrap_or_else(|| NONE.clone())
+    }
+
+    /// The token of this node's own requests.
+    #[must_use]
+    pub fn own_token(&self) -> Secret {
+        let own = self.tokens.read().get(TokenUse::Agent).cloned();
+        self.token_of(own.as_ref())
+    }
+
+    /// The token of DNS queries.
+    #[must_use]
+    pub fn dns_token(&self) -> Secret {
+        let own = self.tokens.read().get(TokenUse::Dns).cloned();
+        self.token_of(own.as_ref())
+    }
+
+    /// The token for services in configuration files, if one is set.
+    #[must_use]
+    pub fn definitions_token(&self) -> Option<Text> {
+        self.tokens.read().get(TokenUse::ConfigFileRegistration).map(|token| token.reveal().clone())
+    }
+
+    /// The hashes of all tokens of this node.
+    #[must_use]
+    pub fn own_tokens(&self) -> Vec<SecretHash> {
+        let own = TokenUse::ALL.into_iter().filter_map(|token_use| self.hash_for(token_use));
+        own.chain([self.anonymous]).collect()
+    }
+
+    /// Whether a request without a token may do more than the anonymous token allows: access control is off, allows by
+    /// default, or this node has a default token.
+    #[must_use]
+    pub fn serves_without_token(&self) -> bool {
+        self.fallback() == Fallback::Allow || self.hash_for(TokenUse::Default).is_some()
+    }
+
+    /// What it depends on.
+    #[must_use]
+    pub fn settings(&self) -> &AclSettings {
+        &self.settings
+    }
+
+    /// Replaces a token of this node; an empty text removes it.
+    ///
+    /// # Errors
+    /// If it cannot be stored. It is in use all the same until the process stops.
+    pub fn set_token(&self, token_use: TokenUse, token: &str) -> Result<(), UnwritableTokens> {
+        let mut tokens = self.tokens.write();
+        tokens.set(token_use, token);
+        match &self.settings.tokens_file {
+            Some(path) => tokens.write(path),
+            None => Ok(()),
+        }
+    }
+
+    /// The permissions of a caller. Without a token, the node's default token or the anonymous token applies.
+    ///
+    /// # Errors
+    /// If the token does not exist or has expired.
+    pub fn access(&self, registry: &Registry, given: Option<&Secret>) -> Result<Access, UnknownToken> {
+        if !self.is_enabled() {
+            return Ok(Access::unrestricted());
+        }
+        let hash = given.map_or_else(|| self.token_or_default(TokenUse::Default), Secret::hash);
+        self.access_at(registry, hash, expiry::now())
+    }
+
+    /// The permissions of a caller; none if its token does not exist or has expired.
+    #[must_use]
+    pub fn access_or_none(&self, registry: &Registry, token: &Secret) -> Access {
+        self.access(registry, Some(token)).unwrap_or_else(|UnknownToken| self.no_access())
+    }
+
+    /// Whether this node has a token in its copy of the registry. Cheaper than [`Self::access`], and not counted as one.
+    #[must_use]
+    pub fn knows(&self, registry: &Registry, token: &Secret) -> bool {
+        let hash = token.hash();
+        registry.acl_token_of(&hash).is_some() || self.recovers(&hash) || same(&hash, &self.anonymous)
+    }
+
+    /// Whether it is the token with which the operator of this node may act without a leader.
+    fn recovers(&self, hash: &SecretHash) -> bool {
+        self.hash_for(TokenUse::AgentRecovery).is_some_and(|recovery| same(&recovery, hash))
+    }
+
+    /// The permissions of this node's own requests: by its agent token, its default token or the anonymous token.
+    ///
+    /// # Errors
+    /// If the token does not exist or has expired.
+    pub fn agent_access(&self, registry: &Registry) -> Result<Access, UnknownToken> {
+        if !self.is_enabled() {
+            return Ok(Access::unrestricted());
+        }
+        self.access_at(registry, self.token_or_default(TokenUse::Agent), expiry::now())
+    }
+
+    /// The permissions of a stored token, by its accessor id. A token that is gone or has expired has none.
+    #[must_use]
+    pub fn access_of(&self, registry: &Registry, accessor: &str) -> Access {
+        if !self.is_enabled() {
+            return Access::unrestricted();
+        }
+        let hash = match registry.acl_token(accessor) {
+            Some(token) => token.secret,
+            None if accessor == ANONYMOUS => self.anonymous,
+            None => return self.no_access(),
+        };
+        self.access_at(registry, hash, expiry::now()).unwrap_or_else(|UnknownToken| self.no_access())
+    }
+
+    /// The permissions of the services and checks in this node's configuration files.
+    #[must_use]
+    pub fn definitions_access(&self, registry: &Registry) -> Access {
+        if !self.is_enabled() {
+            return Access::unrestricted();
+        }
+        let access = self.access_at(registry, self.token_or_default(TokenUse::ConfigFileRegistration), expiry::now());
+        access.unwrap_or_else(|UnknownToken| self.no_access())
+    }
+
+    /// The permissions of DNS queries. An unknown token sees nothing.
+    #[must_use]
+    pub fn dns_access(&self, registry: &Registry) -> Access {
+        if !self.is_enabled() {
+            return Access::unrestricted();
+        }
+        let access = self.access_at(registry, self.token_or_default(TokenUse::Dns), expiry::now());
+        access.unwrap_or_else(|UnknownToken| self.no_access())
+    }
+
+    fn hash_for(&self, token_use: TokenUse) -> Option<SecretHash> {
+        self.tokens.read().get(token_use).map(Secret::hash)
+    }
+
+    /// The token for a use, or its replacement.
+    fn token_or_default(&self, token_use: TokenUse) -> SecretHash {
+        let hash = self.hash_for(token_use).or_else(|| self.hash_for(TokenUse::Default));
+        hash.unwrap_or(self.anonymous)
+    }
+
+    fn no_access(&self) -> Access {
+        Access::of(Arc::new(self.rights(ANONYMOUS.into(), Authority::of([], Fallback::Deny), None)))
+    }
+
+    fn rights(&self, accessor: Text, authority: Authority, token: Option<Arc<TokenRow>>) -> Rights {
+        let key_list_policy = self.rules().key_list_policy;
+        let fingerprint = super::digest(&(authority.canonical(), key_list_policy));
+        let fingerprint = fingerprint.as_ref().into();
+        Rights { accessor, authority, fingerprint, key_list_policy, token }
+    }
+
+    fn access_at(&self, registry: &Registry, hash: SecretHash, now: Duration) -> Result<Access, UnknownToken> {
+        let rules = self.rules();
+        let stamp = StateVersion {
+            rules,
+            restore_generation: registry.restore_generation(),
+            policies: registry.acl_index(AclTopic::Policies),
+            roles: registry.acl_index(AclTopic::Roles),
+        };
+        let token = registry.acl_token_of(&hash).filter(|token| same(&token.secret, &hash));
+        let recovers = self.recovers(&hash);
+        if token.is_none() && !recovers && !same(&hash, &self.anonymous) {
+            return Err(UnknownToken);
+        }
+        let fits = |kept: &&CachedRights| {
+            kept.stamp == stamp
+                && match (&kept.token, token) {
+                    (None, None) => true,
+                    (Some(one), Some(two)) => Arc::ptr_eq(one, two),
+                    _ => false,
+                }
+        };
+        let kept = self.kept.lock().get(&hash).filter(fits).map(|kept| kept.rights.clone());
+        let rights = match kept {
+            Some(rights) => rights,
+            None => {
+                let rights = Arc::new(match token {
+                    Some(token) => self.find(registry, token),
+                    None if recovers => self.recovery(),
+                    None => self.rights(ANONYMOUS.into(), Authority::of([], rules.fallback()), None),
+                });
+                let mut kept = self.kept.lock();
+                if kept.len() >= CACHED_MAX {
+                    kept.clear();
+                }
+                kept.insert(hash, CachedRights { stamp, token: token.cloned(), rights: rights.clone() });
+                rights
+            }
+        };
+        if rights.is_expired(now) {
+            return Err(UnknownToken);
+        }
+        Ok(Access::of(rights))
+    }
+
+    fn find(&self, registry: &Registry, token: &Arc<TokenRow>) -> Rights {
+        let roles = token.roles.iter().filter_map(|id| registry.acl_role(id)).map(|role| &role.sources);
+        let mut sets = Vec::new();
+        for sources in std::iter::once(&token.sources).chain(roles) {
+            if let Err(error) = self.collect(registry, sources, &mut sets) {
+                // The policy was valid when it was written. Ignoring it could drop a rule that denies, so the token
+                // loses all permissions.
+                error!(accessor = %token.accessor, error = &error as &dyn std::error::Error, "could not parse a policy; its tokens have no permissions");
+                let nothing = Authority::of([], Fallback::Deny);
+                return self.rights(token.accessor.clone(), nothing, Some(token.clone()));
+            }
+        }
+        let authority = Authority::of(sets.iter().map(|set| &**set), self.fallback());
+        self.rights(token.accessor.clone(), authority, Some(token.clone()))
+    }
+
+    fn collect(
+        &self,
+        registry: &Registry,
+        sources: &Sources,
+        sets: &mut Vec<Arc<RuleSet>>,
+    ) -> Result<(), InvalidRules> {
+        let here = |datacenters: &[Text]| {
+            datacenters.is_empty() || datacenters.iter().any(|one| one.eq_ignore_ascii_case(&self.settings.datacenter))
+        };
+        let policies = sources.policies.iter().filter_map(|id| registry.acl_policy(id));
+        for policy in policies.filter(|policy| here(&policy.datacenters)) {
+            sets.push(self.rules_of(policy)?);
+        }
+        let services = sources.services.iter().filter(|row| here(&row.datacenters));
+        sets.extend(services.map(|row| Arc::new(Template::Service.rules(&row.service))));
+        let nodes = sources.nodes.iter().filter(|row| here(std::slice::from_ref(&row.datacenter)));
+        sets.extend(nodes.map(|row| Arc::new(Template::Node.rules(&row.node))));
+        for row in sources.templated.iter().filter(|row| here(&row.datacenters)) {
+            let template = Template::from_name(&row.template);
+            let template = template.ok_or_else(|| InvalidRules(format!("unknown template {:?}", row.template)))?;
+            sets.push(Arc::new(template.rules(&row.name)));
+        }
+        Ok(())
+    }
+
+    fn rules_of(&self, policy: &PolicyRow) -> Result<Arc<RuleSet>, InvalidRules> {
+        match &*policy.id {
+            MANAGEMENT => return Ok(Arc::new(templates::everything())),
+            READ_ONLY => return Ok(Arc::new(templates::reading_everything())),
+            _ => {}
+        }
+        let place = (policy.hash.clone(), policy.modified);
+        if let Some(rules) = self.read.lock().get(&place) {
+            return Ok(rules.clone());
+        }
+        let rules = Arc::new(RuleSet::read(&policy.rules)?);
+        let mut read = self.read.lock();
+        if read.len() >= PARSED_MAX {
+            read.clear();
+        }
+        read.insert(place, rules.clone());
+        Ok(rules)
+    }
+
+    /// The permissions of the recovery token, for operators when no other token works.
+    fn recovery(&self) -> Rights {
+        let node = &*self.settings.node_name;
+        let rule = |resource, label, grant| Rule { resource, label, grant };
+        let rules = RuleSet::of(vec![
+            rule(Resource::Agent, Label::Exact(node.into()), Grant::Write),
+            rule(Resource::Node, Label::Prefix("".into()), Grant::Read),
+        ]);
+        let accessor = format!("agent-recovery:{node}").into();
+        self.rights(accessor, Authority::of([&rules], self.fallback()), None)
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,114 @@
+//! What a client agent has the leader decide: requests of its own clients, and the access control settings.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::{Request, Response};
+use tokio::time::Instant;
+use tracing::debug;
+
+use crate::access_control::{AccessControl, NameLookup, StreamHandler};
+use crate::acl::{AccessRules, Secret};
+use crate::error::Error;
+use crate::handle::Cluster;
+use crate::rpc::{Connection, LOG_INDEX, Lane, RpcError, decode, encode};
+
+/// How long the leader may take for a request. A request for a certificate may wait for a newer one.
+const RESPONSE_MAX: Duration = Duration::from_secs(900);
+/// How long connecting to a server may take.
+const CONNECT_MAX: Duration = Duration::from_secs(2);
+/// How long the leader may take to tell its settings.
+const RULES_MAX: Duration = Duration::from_secs(2);
+
+impl Cluster {
+    /// Sets access control. Called once, before the node serves requests; later calls have no effect.
+    pub fn set_access_control(&self, access: &Arc<dyn AccessControl>) {
+        let _ = self.shared.access_control.set(Arc::downgrade(access));
+    }
+
+    /// Sets what answers questions about names. Called once, before the node serves requests; later calls have no effect.
+    pub fn set_name_lookup(&self, lookup: NameLookup) {
+        let _ = self.shared.name_lookup.set(lookup);
+    }
+
+    /// Sets what answers the gRPC streams of agents' clients. Called once, before the node serves requests; later calls have
+    /// no effect.
+    pub fn set_stream_handler(&self, handler: StreamHandler) {
+        let _ = self.shared.stream_handler.set(handler);
+    }
+
+    /// Opens a connection to a server, for requests of clients that do not end.
+    ///
+    /// # Errors
+    /// [`Error::NoLeader`] if no server can be reached.
+    pub async fn connect_to_server(&self) -> Result<(SocketAddr, Connection), Error> {
+        let mut servers = self.servers_up();
+        fastrand::shuffle(&mut servers);
+        for server in servers {
+            match self.forwarder.client.stream(server, Lane::General, Instant::now() + CONNECT_MAX).await {
+                Ok(stream) => return Ok((server, stream)),
+                Err(error) => debug!(error = &error as &dyn std::error::Error, %server, "a server cannot be reached"),
+            }
+        }
+        Err(Error::NoLeader)
+    }
+
+    pub(crate) fn access_control(&self) -> Option<Arc<dyn AccessControl>> {
+        self.shared.access_control.get()?.upgrade()
+    }
+
+    /// Whether this node is a client agent, whose writes the leader checks.
+    #[must_use]
+    pub fn is_agent(&self) -> bool {
+        !self.shared.local.is_server()
+    }
+
+    /// The token for a write of this node itself; none on servers, which are trusted.
+    pub(crate) fn own_token(&self) -> Option<Secret> {
+        self.access_control().filter(|_| self.is_agent()).map(|access| access.own_token())
+    }
+
+    /// The leader's access control settings; `None` if it runs release 0.3.0, which does not tell them.
+    ///
+    /// # Errors
+    /// [`Error::NoLeader`] when no other node leads, or [`Error::Forwarded`] when it does not answer.
+    pub async fn leader_access_rules(&self) -> Result<Option<AccessRules>, Error> {
+        let to = self.forwarder.remote_leader().ok_or(Error::NoLeader)?;
+        let client = &self.forwarder.client;
+        match client.call(to.address, Lane::General, "/internal/access", encode(&()), RULES_MAX).await {
+            Ok(body) => decode(&body).map(Some).map_err(|reason| Error::Forwarded(reason.into())),
+            Err(RpcError::UnknownPath { .. }) => Ok(None),
+            Err(error) => Err(Error::Forwarded(error.to_string().into())),
+        }
+    }
+
+    /// Has the leader answer an HTTP request. When this returns, this node shows the effect.
+    ///
+    /// # Errors
+    /// [`Error::NoLeader`] if the request was not sent; for other errors it may have taken effect.
+    pub async fn ask_leader_over_http(&self, request: Request<Bytes>) -> Result<Response<Bytes>, Error> {
+        let deadline = self.forwarder.deadline();
+        loop {
+            if let Some(leader) = self.forwarder.remote_leader() {
+                let client = &self.forwarder.client;
+                let call = client.request(leader.address, Lane::General, request.clone(), RESPONSE_MAX);
+                match self.forwarder.while_leading(leader, call).await {
+                    Ok(mut response) => {
+                        // Without the index, the other node was not ready to answer, and nothing happened.
+                        let index = response.headers_mut().remove(LOG_INDEX);
+                        if let Some(index) = index.and_then(|index| index.to_str().ok()?.parse().ok()) {
+                            self.forwarder.wait_applied(index).await?;
+                            return Ok(response);
+                        }
+                    }
+                    Err(RpcError::NotSent { .. }) => {}
+                    Err(RpcError::NoResponse { .. }) if request.method().is_safe() => {}
+                    Err(error) => return Err(Error::Forwarded(error.to_string().into())),
+                }
+            }
+            self.forwarder.pause(deadline).await?;
+        }
+    }
+}

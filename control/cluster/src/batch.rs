@@ -1,0 +1,119 @@
+//! Combines commands that arrive together into one log entry.
+//!
+//! A few entries are in flight at once; while they are written to disk, the next batch collects. A single writer
+//! therefore waits for one disk write, and many concurrent writers share one. A single server has one entry in flight,
+//! because one thread writes and applies them: that of the log, or for a lone writer that of this task.
+
+use callboard_consensus::run_inline;
+use callboard_registry::{Command, Outcome};
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt as _, StreamExt as _};
+use tokio::sync::{mpsc, oneshot};
+
+use crate::acl::Secret;
+use crate::error::Error;
+use crate::leader_forwarding::Forwarder;
+use crate::{log_entry, machine};
+
+/// The most commands in one entry.
+const BATCH_MAX: usize = 512;
+/// The largest entry of several commands, in bytes. A single command is limited by the log only.
+const ENTRY_MAX: usize = 2 << 20;
+/// The most entries in flight in a cluster.
+const IN_FLIGHT_MAX: usize = 4;
+/// After this many commands in a row that came alone, there is taken to be one writer.
+const LONE_AFTER: u32 = 8;
+/// The most commands that wait for a batch; further senders wait for room.
+pub(crate) const QUEUE_MAX: usize = 4096;
+
+/// A command and the receiver of its outcome.
+pub(crate) struct Proposal {
+    pub(crate) command: Command,
+    /// On a client agent, the token that the leader checks.
+    pub(crate) token: Option<Secret>,
+    pub(crate) answer: oneshot::Sender<Result<Outcome, Error>>,
+}
+
+/// Proposes commands until every sender is dropped.
+pub(crate) async fn run(forwarder: Forwarder, mut queue: mpsc::Receiver<Proposal>) {
+    // In this task: a task for each entry would wake another thread.
+    let mut in_flight = FuturesUnordered::new();
+    let (mut is_busy, mut came_alone) = (false, 0_u32);
+    loop {
+        let mut collected = Vec::new();
+        let has_room = in_flight.is_empty() || in_flight.len() < IN_FLIGHT_MAX && !forwarder.is_alone();
+        tokio::select! {
+            biased;
+            Some(()) = in_flight.next() => continue,
+            count = queue.recv_many(&mut collected, BATCH_MAX), if has_room => if count == 0 {
+                return in_flight.collect().await;
+            }
+        }
+        if is_busy || !in_flight.is_empty() {
+            // This task runs right after the first sender, before the other requests that have already arrived.
+            tokio::task::yield_now().await;
+            let room = BATCH_MAX - collected.len();
+            collected.reserve(queue.len().min(room));
+            collected.extend(std::iter::from_fn(|| queue.try_recv().ok()).take(room));
+        }
+        is_busy = collected.len() > 1;
+        came_alone = if is_busy || !in_flight.is_empty() { 0 } else { came_alone.saturating_add(1) };
+        in_flight.push(process_by_token(&forwarder, collected));
+        if came_alone > LONE_AFTER && forwarder.is_alone() {
+            // An entry that is not done by then stays in flight.
+            run_inline(|| in_flight.next().now_or_never().is_some());
+        }
+    }
+}
+
+/// Proposes commands in their order. An entry has one token.
+async fn process_by_token(forwarder: &Forwarder, mut proposals: Vec<Proposal>) {
+    while let Some(first) = proposals.first() {
+        let token = first.token.clone();
+        let end = proposals.iter().position(|proposal| proposal.token != token).unwrap_or(proposals.len());
+        let one = proposals.drain(..end).map(|proposal| (proposal.command, proposal.answer));
+        let (batch, answers): (Vec<_>, Vec<_>) = one.unzip();
+        process(forwarder, token.as_ref(), batch, answers).await;
+    }
+}
+
+/// Proposes a batch as one entry, or as several if it is too large, and sends the outcomes.
+async fn process(
+    forwarder: &Forwarder,
+    token: Option<&Secret>,
+    mut batch: Vec<Command>,
+    mut answers: Vec<oneshot::Sender<Result<Outcome, Error>>>,
+) {
+    let entry = log_entry::encode(&batch).expect("commands are plain data and always encode");
+    if entry.len() > ENTRY_MAX && batch.len() > 1 {
+        // One after the other, so that the commands take effect in the order of their arrival.
+        let second = batch.split_off(batch.len() / 2);
+        let later = answers.split_off(batch.len());
+        Box::pin(process(forwarder, token, batch, answers)).await;
+        return Box::pin(process(forwarder, token, second, later)).await;
+    }
+    // A cancelled request has dropped its receiver, so a failed send is ignored.
+    match propose(forwarder, token, entry, batch).await {
+        Ok(outcomes) => {
+            for (answer, outcome) in answers.into_iter().zip(outcomes) {
+                let _ = answer.send(Ok(outcome));
+            }
+        }
+        Err(error) => {
+            for answer in answers {
+                let _ = answer.send(Err(error.clone()));
+            }
+        }
+    }
+}
+
+async fn propose(
+    forwarder: &Forwarder,
+    token: Option<&Secret>,
+    entry: Vec<u8>,
+    batch: Vec<Command>,
+) -> Result<Vec<Outcome>, Error> {
+    let write = forwarder.write(entry, batch, token).await?;
+    let outcomes = machine::decode_outcomes(&write.answer);
+    outcomes.map_err(|error| Error::Forwarded(format!("malformed answer of the registry: {error}").into()))
+}

@@ -1,0 +1,35 @@
+//! Errors of the replicated registry.
+
+use std::sync::Arc;
+
+use callboard_registry::Refusal;
+
+/// Why a read or a write failed, and whether a write took effect.
+#[derive(Debug, Clone, thiserror::Error)]
+pub enum Error {
+    /// No leader is known. Nothing was written.
+    #[error("No cluster leader")]
+    NoLeader,
+    /// The Raft log refused the write, or its result is unknown.
+    #[error("write failed: {0}")]
+    Propose(Arc<callboard_consensus::Error>),
+    /// The request was forwarded to the leader and failed there or on the way. It may have taken effect.
+    #[error("write failed: {0}")]
+    Forwarded(Arc<str>),
+    /// The write took effect, but this node did not apply it in time: reads on this node may not show it yet.
+    #[error("written, but this node lags behind the leader")]
+    Behind,
+    /// The command does not fit the state. Nothing was written.
+    #[error(transparent)]
+    Refused(#[from] Refusal),
+    /// The node is stopping. The write may have taken effect.
+    #[error("the control node is stopping")]
+    Stopping,
+}
+
+impl Error {
+    /// The leader's response is of another type than the request requires.
+    pub(crate) fn unexpected_response() -> Error {
+        Error::Forwarded("the leader sent an unexpected type of response".into())
+    }
+}

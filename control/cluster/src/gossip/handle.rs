@@ -1,0 +1,119 @@
+//! The handle of gossip: reads the member list and sends broadcasts.
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use callboard_proto::coordinate::Coordinate;
+use tokio::sync::{mpsc, oneshot, watch};
+
+use super::broadcast::Broadcast;
+use super::error::JoinError;
+use super::keyring::Keyring;
+use super::member_list::MemberList;
+use super::push_pull::{self, Request, Response};
+use super::statement::{Statement, Statements};
+use super::task::TaskRequest;
+use crate::sockets::Dialer;
+
+/// The handle; clones share one task.
+#[derive(Clone)]
+pub struct Gossip {
+    pub(super) requests: mpsc::Sender<TaskRequest>,
+    pub(super) members: watch::Receiver<Arc<MemberList>>,
+    pub(super) coordinate: watch::Receiver<Coordinate>,
+    pub(super) keyring: Arc<Keyring>,
+    pub(super) statements: Statements,
+    pub(super) dialer: Arc<dyn Dialer>,
+    /// The name of this member.
+    pub(super) name: Arc<str>,
+    /// The port of gossip on this node, which is the default for addresses without one.
+    pub(super) port: u16,
+}
+
+impl Gossip {
+    /// The current member list.
+    #[must_use]
+    pub fn members(&self) -> Arc<MemberList> {
+        self.members.borrow().clone()
+    }
+
+    /// The network coordinate of this node; the origin until a round-trip time was measured.
+    #[must_use]
+    pub fn coordinate(&self) -> Coordinate {
+        *self.coordinate.borrow()
+    }
+
+    /// Follows the member list.
+    #[must_use]
+    pub fn subscribe(&self) -> watch::Receiver<Arc<MemberList>> {
+        self.members.clone()
+    }
+
+    /// The keys of this node.
+    #[must_use]
+    pub fn keyring(&self) -> &Keyring {
+        &self.keyring
+    }
+
+    /// What a member states about itself, by its identity in the Raft log; `None` for release 0.3.0.
+    #[must_use]
+    pub fn statement(&self, raft_id: u64) -> Option<Statement> {
+        self.statements.of(raft_id)
+    }
+
+    /// States the cluster of this node to all members.
+    pub(crate) async fn set_cluster(&self, id: &str) {
+        self.statements.update(|before| Statement { cluster: id.to_owned(), ..before });
+        // An error means that the node is stopping.
+        let _ = self.request(TaskRequest::SendStatement).await;
+    }
+
+    /// States up to which log entry this node has applied and stored everything. Other members learn it within seconds.
+    pub(crate) fn state_kept(&self, kept: u64) {
+        self.statements.update(|before| Statement { kept, ..before });
+    }
+
+    /// States that this node keeps no copy of the registry. Called before it joins.
+    pub(crate) fn state_observer(&self) {
+        self.statements.update(|before| Statement { observes: true, ..before });
+    }
+
+    /// Sends a request to a member.
+    pub(super) async fn ask(&self, to: SocketAddr, request: &Request) -> io::Result<Response> {
+        push_pull::send(&self.keyring, &self.statements, self.dialer.connect(to), request).await
+    }
+
+    /// Sends a request to the task.
+    pub(super) async fn request(&self, request: TaskRequest) -> Result<(), JoinError> {
+        self.requests.send(request).await.map_err(|_| JoinError::Stopping)
+    }
+
+    /// Sends a broadcast to every member, this one included.
+    ///
+    /// # Errors
+    /// When the node is stopping.
+    pub async fn broadcast(&self, broadcast: Broadcast) -> Result<(), JoinError> {
+        self.request(TaskRequest::Broadcast(broadcast)).await
+    }
+
+    /// Broadcasts that this member is about to leave.
+    ///
+    /// # Errors
+    /// When the node is stopping.
+    pub async fn announce_leave(&self) -> Result<(), JoinError> {
+        let (answer, done) = oneshot::channel();
+        self.request(TaskRequest::AnnounceLeave(answer)).await?;
+        done.await.map_err(|_| JoinError::Stopping)
+    }
+
+    /// Declares this member down.
+    ///
+    /// # Errors
+    /// When the node is stopping.
+    pub async fn leave(&self) -> Result<(), JoinError> {
+        let (answer, done) = oneshot::channel();
+        self.request(TaskRequest::Leave(answer)).await?;
+        done.await.map_err(|_| JoinError::Stopping)
+    }
+}

@@ -1,0 +1,37 @@
+//! Membership by gossip: which nodes are up, which are gone, and broadcasts to all of them.
+//!
+//! The protocol is SWIM (Das et al. 2002), implemented by foca, over UDP; whole member lists travel over TCP when two
+//! nodes connect. Delivery is best effort, so nothing durable is sent this way. Round-trip times measured here give each
+//! node its network coordinate. [`Gossip`] is the handle; no type of foca is visible outside this module.
+
+mod broadcast;
+mod coordinate_probe;
+mod error;
+mod foca_config;
+#[cfg(feature = "testing")]
+pub(crate) mod fuzz;
+mod handle;
+mod join;
+mod keyring;
+mod keyring_operation;
+mod member_info;
+mod member_list;
+mod options;
+mod push_pull;
+mod rejoin;
+mod serve;
+mod start;
+mod statement;
+mod task;
+mod vivaldi;
+
+pub use broadcast::{BROADCAST_MAX, Broadcast, TimedBroadcast};
+pub use error::JoinError;
+pub use handle::Gossip;
+pub use keyring::{KeyError, Keyring, KeyringOptions};
+pub use keyring_operation::KeyReport;
+pub use member_info::{MemberInfo, MemberRole};
+pub use member_list::{Member, MemberList, MemberStatus};
+pub use options::{GossipOptions, GossipSockets};
+pub use push_pull::KeyOperation;
+pub use statement::Statement;

@@ -1,0 +1,106 @@
+//! The TCP side of gossip: answers requests for member lists and keyring operations.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::{Semaphore, oneshot};
+use tokio_util::sync::CancellationToken;
+use tracing::{debug, warn};
+
+use super::handle::Gossip;
+use super::keyring_operation;
+use super::member_info::MemberInfo;
+use super::member_list::Member;
+use super::push_pull::{self, DUPLICATE, Request, Response};
+use super::task::TaskRequest;
+use crate::sockets::Listener;
+
+/// The most connections at a time; further ones wait.
+const CONNECTIONS_MAX: usize = 64;
+/// The pause after a failed accept.
+const ACCEPT_RETRY: Duration = Duration::from_millis(50);
+/// How long a member may take to show that it holds an identity.
+const HOLDER_RESPONSE_MAX: Duration = Duration::from_secs(1);
+
+/// Runs until stopped.
+pub(super) async fn run(gossip: Gossip, listener: Box<dyn Listener>, stop: CancellationToken) {
+    let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    loop {
+        let accepted = tokio::select! {
+            () = stop.cancelled() => return,
+            accepted = listener.accept() => accepted,
+        };
+        let Ok(permit) = permits.clone().acquire_owned().await else { return };
+        match accepted {
+            Ok((stream, from)) => {
+                let gossip = gossip.clone();
+                tokio::spawn(async move {
+                    let served = push_pull::serve(&gossip.keyring, &gossip.statements, stream, |request| {
+                        answer(&gossip, request)
+                    })
+                    .await;
+                    if let Err(error) = served {
+                        debug!(error = &error as &dyn std::error::Error, %from, "gossip request over TCP failed");
+                    }
+                    drop(permit);
+                });
+            }
+            Err(error) => {
+                warn!(error = &error as &dyn std::error::Error, "accepting a gossip connection failed; retrying");
+                tokio::time::sleep(ACCEPT_RETRY).await;
+            }
+        }
+    }
+}
+
+/// Another member that has the identity of a node, and answers. One that does not answer has probably restarted at another
+/// address.
+async fn identity_holder(gossip: &Gossip, node: &MemberInfo) -> Option<MemberInfo> {
+    let members = gossip.members();
+    let same = |known: &&Member| {
+        let known = &known.info;
+        (known.raft_id == node.raft_id || known.node_id == node.node_id) && known.gossip != node.gossip
+    };
+    let holder = members.iter().filter(|member| member.is_up()).find(same)?.info.clone();
+    if holder.name.eq_ignore_ascii_case(&gossip.name) {
+        return Some(holder);
+    }
+    // Another member may have the address by now, so the response must come from the holder.
+    let request = Request::PushPull(Box::new(gossip.cluster_state().await.ok()?));
+    let response = gossip.ask(holder.gossip, &request);
+    let Response::State(state) = tokio::time::timeout(HOLDER_RESPONSE_MAX, response).await.ok()?.ok()? else {
+        return None;
+    };
+    (state.sender.raft_id == holder.raft_id && state.sender.node_id == holder.node_id).then_some(holder)
+}
+
+async fn answer(gossip: &Gossip, request: Request) -> Response {
+    match request {
+        Request::PushPull(theirs) => {
+            let (member, address) = (theirs.sender.name.clone(), theirs.sender.gossip);
+            let refused = |reason: String| {
+                warn!(member, %address, reason, "refused a node that wants to exchange member lists");
+                Response::Refused(reason)
+            };
+            if let Some(holder) = identity_holder(gossip, &theirs.sender).await {
+                return refused(format!(
+                    "{DUPLICATE}, {}, is in use by member {} at {}; if its data folder is a copy, delete it",
+                    theirs.sender.node_id, holder.name, holder.gossip
+                ));
+            }
+            let stopping = || Response::Refused("the control node is stopping".to_owned());
+            let (answer, merged) = oneshot::channel();
+            if gossip.request(TaskRequest::MergeState(theirs, answer)).await.is_err() {
+                return stopping();
+            }
+            match merged.await {
+                Ok(Ok(state)) => Response::State(Box::new(state)),
+                Ok(Err(reason)) => refused(reason),
+                Err(_) => stopping(),
+            }
+        }
+        Request::Keys { operation, key } => {
+            keyring_operation::apply(&gossip.keyring, operation, &key).map_or_else(Response::Refused, Response::Keys)
+        }
+    }
+}

@@ -1,0 +1,317 @@
+//! The handle of the cluster: writes, reads with a consistency, and the state of leadership and membership.
+
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::{Duration, Instant};
+
+use arc_swap::ArcSwap;
+use callboard_consensus::{Leadership, Peer, Role, Status};
+use callboard_proto::NodeName;
+use callboard_proto::api::query::Consistency;
+use callboard_proto::text::Text;
+use callboard_registry::{Command, Outcome, PIECE_MAX, Piece, Registry, RestoreCommand};
+use parking_lot::Mutex;
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio_util::sync::CancellationToken;
+
+use crate::access_control::{AccessControl, NameLookup, StreamHandler};
+use crate::acl::Secret;
+use crate::batch::Proposal;
+use crate::error::Error;
+use crate::gossip::{Gossip, MemberInfo, MemberList, TimedBroadcast};
+use crate::leader_forwarding::{Forwarder, Leader};
+use crate::leader_memory::LeaderMemory;
+use crate::lock_delay::LockDelays;
+use crate::log_entry;
+use crate::membership::bootstrap_promise::BootstrapPromise;
+use crate::membership::health_history::HealthHistory;
+use crate::read_barrier::ReadBarriers;
+use crate::rpc::ReadGuarantee;
+use crate::timings::Timings;
+use crate::watch::Hub;
+
+/// The handle; clones are cheap and share one registry.
+#[derive(Clone)]
+pub struct Cluster {
+    pub(crate) forwarder: Forwarder,
+    pub(crate) read_barriers: ReadBarriers,
+    pub(crate) registry: Arc<ArcSwap<Registry>>,
+    pub(crate) hub: Hub,
+    pub(crate) proposals: mpsc::Sender<Proposal>,
+    pub(crate) status: watch::Receiver<Status>,
+    pub(crate) lock_delays: LockDelays,
+    pub(crate) gossip: Gossip,
+    pub(crate) shared: Arc<Shared>,
+}
+
+/// What all clones of the handle share besides the registry.
+pub(crate) struct Shared {
+    pub(crate) local: MemberInfo,
+    pub(crate) leader_memory: OnceLock<Weak<dyn LeaderMemory>>,
+    pub(crate) access_control: OnceLock<Weak<dyn AccessControl>>,
+    pub(crate) name_lookup: OnceLock<NameLookup>,
+    pub(crate) stream_handler: OnceLock<StreamHandler>,
+    pub(crate) bootstrap_promise: BootstrapPromise,
+    /// Whether this node is leaving the cluster.
+    pub(crate) leaving: AtomicBool,
+    /// Why this node had to stop its part in the cluster, if it had to.
+    pub(crate) stop_reason: OnceLock<String>,
+    pub(crate) health_history: HealthHistory,
+    pub(crate) events: Mutex<Option<mpsc::Receiver<TimedBroadcast>>>,
+    pub(crate) commit_timings: Timings,
+    pub(crate) stop: CancellationToken,
+}
+
+/// A state of the registry for a read, with its freshness.
+pub struct View {
+    /// The state.
+    pub registry: Arc<Registry>,
+    /// Whether a leader is known.
+    pub known_leader: bool,
+    /// The time since the last contact with the leader.
+    pub last_contact: Duration,
+}
+
+impl Cluster {
+    /// Writes. When this returns, the write is on disk at a quorum, and every later read on this node shows it.
+    ///
+    /// # Errors
+    /// See [`Error`] for whether the write took effect.
+    pub async fn propose(&self, command: Command) -> Result<Outcome, Error> {
+        self.propose_with(self.own_token(), command).await
+    }
+
+    /// As [`Self::propose`], for a caller: if this node is a client agent, the leader checks the caller's token.
+    ///
+    /// # Errors
+    /// See [`Error`] for whether the write took effect.
+    pub async fn propose_for(&self, caller: Secret, command: Command) -> Result<Outcome, Error> {
+        self.propose_with(Some(caller).filter(|_| self.is_agent()), command).await
+    }
+
+    /// Writes what this node has decided from its memory as leader, such as an expiry. The commands are never forwarded:
+    /// another leader may have promised otherwise since.
+    pub async fn propose_as_leader(&self, commands: &[Command]) -> Result<(), Error> {
+        let Leader::Local(term) = self.forwarder.leader() else { return Err(Error::NoLeader) };
+        let entry = log_entry::encode(commands).expect("commands are plain data and always encode");
+        self.forwarder.propose(entry, term).await.map(|_| ()).map_err(|error| Error::Propose(Arc::new(error)))
+    }
+
+    async fn propose_with(&self, token: Option<Secret>, command: Command) -> Result<Outcome, Error> {
+        let (answer, outcome) = oneshot::channel();
+        let begun = Instant::now();
+        self.proposals.send(Proposal { command, token, answer }).await.map_err(|_| Error::Stopping)?;
+        let outcome = outcome.await.map_err(|_| Error::Stopping)??;
+        if self.is_leader() {
+            self.shared.commit_timings.record(begun);
+        }
+        match outcome {
+            Outcome::Refused(refusal) => Err(Error::Refused(refusal)),
+            outcome => Ok(outcome),
+        }
+    }
+
+    /// How long writes that this node proposed as leader took.
+    #[must_use]
+    pub fn commit_timings(&self) -> &Timings {
+        &self.shared.commit_timings
+    }
+
+    /// Returns a state for a read with the given consistency.
+    ///
+    /// # Errors
+    /// [`Error::NoLeader`], except for a stale read.
+    pub async fn query(&self, consistency: Consistency) -> Result<View, Error> {
+        self.query_within(consistency, None).await
+    }
+
+    /// Returns a state for a read. A stale read becomes a default one when the last contact with the leader is longer ago
+    /// than `stale_max`.
+    ///
+    /// # Errors
+    /// [`Error::NoLeader`], except for a stale read.
+    pub async fn query_within(&self, consistency: Consistency, stale_max: Option<Duration>) -> Result<View, Error> {
+        let (known_leader, last_contact) = self.forwarder.last_contact();
+        let stale = consistency == Consistency::Stale;
+        if stale && stale_max.is_none_or(|max| last_contact <= max) {
+            return Ok(View { registry: self.registry(), known_leader, last_contact });
+        }
+        let guarantee = match consistency {
+            Consistency::Consistent => Some(ReadGuarantee::Quorum),
+            Consistency::Stale | Consistency::Leader if self.is_sole_leader() => None,
+            Consistency::Stale | Consistency::Leader => Some(ReadGuarantee::Lease),
+        };
+        if let Some(guarantee) = guarantee {
+            // Boxed, because it would be most of the state of every read.
+            Box::pin(self.read_barriers.wait(guarantee)).await?;
+        }
+        Ok(View { registry: self.registry(), known_leader: true, last_contact: Duration::ZERO })
+    }
+
+    /// No other node can replace the only voter as leader, so its state is always current once it is ready.
+    pub fn is_sole_leader(&self) -> bool {
+        let status = self.status.borrow();
+        status.ready && status.is_only_voter()
+    }
+
+    /// The newest state on this node, without contacting the leader.
+    #[must_use]
+    pub fn registry(&self) -> Arc<Registry> {
+        self.registry.load_full()
+    }
+
+    /// Replaces the whole registry by a state in the checkpoint format, and wakes every blocked reader.
+    ///
+    /// # Errors
+    /// [`Error::Refused`] if the state is malformed or another restore started meanwhile: then nothing was replaced. For
+    /// other errors see [`Error`].
+    pub async fn restore(&self, state: &[u8]) -> Result<(), Error> {
+        let id = Text::from(uuid::Uuid::new_v4().to_string());
+        let step = async |command| self.propose(Command::Restore(command)).await.map(|_| ());
+        step(RestoreCommand::Begin { id: id.clone(), size: state.len() as u64 }).await?;
+        let mut offset = 0;
+        for piece in state.chunks(PIECE_MAX) {
+            step(RestoreCommand::Piece { id: id.clone(), offset, bytes: Piece(piece.into()) }).await?;
+            offset += piece.len() as u64;
+        }
+        step(RestoreCommand::Finish { id }).await
+    }
+
+    /// Where readers wait for changes.
+    #[must_use]
+    pub fn hub(&self) -> &Hub {
+        &self.hub
+    }
+
+    /// Whether this node is the leader and has applied all entries of earlier leaders.
+    #[must_use]
+    pub fn is_leader(&self) -> bool {
+        self.status.borrow().ready
+    }
+
+    /// Waits until [`Cluster::is_leader`] differs from `leads` and returns the new value; `None` when the consensus engine
+    /// has stopped.
+    pub async fn leadership_change(&self, leads: bool) -> Option<bool> {
+        let mut status = self.status.clone();
+        status.wait_for(|status| status.ready != leads).await.ok().map(|status| status.ready)
+    }
+
+    /// Why this node had to stop its part in the cluster: a running member has the same identity, or its data is outdated.
+    #[must_use]
+    pub fn stop_reason(&self) -> Option<String> {
+        self.shared.stop_reason.get().cloned()
+    }
+
+    /// Whether the log of this node was damaged, and a leader has not repaired it yet.
+    #[must_use]
+    pub fn is_repairing(&self) -> bool {
+        self.forwarder.raft.is_repairing()
+    }
+
+    /// The state of the consensus engine.
+    #[must_use]
+    pub fn status(&self) -> Status {
+        self.status.borrow().clone()
+    }
+
+    /// Follows the state of the consensus engine. Its log indexes are current, but their changes wake no receiver.
+    #[must_use]
+    pub fn subscribe(&self) -> watch::Receiver<Status> {
+        self.status.clone()
+    }
+
+    /// Follows which node leads; it changes only with the leader.
+    #[must_use]
+    pub fn leadership(&self) -> watch::Receiver<Leadership> {
+        self.forwarder.raft.subscribe_leadership()
+    }
+
+    /// The name of a peer, if gossip knows it.
+    #[must_use]
+    pub fn name_of(&self, peer: &Peer) -> Option<NodeName> {
+        self.members().by_raft_id(peer.id).map(|member| member.name.clone())
+    }
+
+    /// The identity of this node in the Raft log: a random number, generated once and never reused.
+    #[must_use]
+    pub fn node_id(&self) -> u64 {
+        self.forwarder.raft.node_id()
+    }
+
+    /// The id of the cluster; empty until this node has contact with a leader.
+    #[must_use]
+    pub fn id(&self) -> String {
+        self.gossip.statement(self.node_id()).map(|statement| statement.cluster).unwrap_or_default()
+    }
+
+    /// What this node states about itself to the other members.
+    #[must_use]
+    pub fn local_member(&self) -> &MemberInfo {
+        &self.shared.local
+    }
+
+    /// The members, including this node.
+    #[must_use]
+    pub fn members(&self) -> Arc<MemberList> {
+        self.gossip.members()
+    }
+
+    /// Gossip: joining, broadcasts, and changes of the member list.
+    #[must_use]
+    pub fn gossip(&self) -> &Gossip {
+        &self.gossip
+    }
+
+    /// The leader's address as `host:port`; empty while no leader is known.
+    #[must_use]
+    pub fn leader_address(&self) -> String {
+        // Answers of a quorum may be late on a busy machine: a leader that lost its quorum has no `leader` in its status.
+        let (known, _) = self.forwarder.last_contact();
+        let status = self.status.borrow();
+        let leader = status.leader.as_ref().filter(|_| known || status.role == Role::Leader);
+        leader.map(|leader| self.address_of(leader)).unwrap_or_default()
+    }
+
+    /// The addresses of the voters.
+    #[must_use]
+    pub fn voter_addresses(&self) -> Vec<String> {
+        self.status.borrow().voters.iter().map(|voter| self.address_of(voter)).collect()
+    }
+
+    pub(crate) fn address_of(&self, peer: &Peer) -> String {
+        if peer.id == self.node_id() {
+            return self.shared.local.rpc.to_string();
+        }
+        self.forwarder.client.addresses.of(peer).map_or_else(|| peer.address.clone(), |address| address.to_string())
+    }
+
+    /// The gossip address of this node.
+    pub(crate) fn gossip_address(&self) -> SocketAddr {
+        self.shared.local.gossip
+    }
+
+    /// Sets the owner of the leader's in-memory state. Called once, before the node serves requests; later calls have no
+    /// effect.
+    pub fn set_leader_memory(&self, memory: &Arc<dyn LeaderMemory>) {
+        let _ = self.shared.leader_memory.set(Arc::downgrade(memory));
+    }
+
+    /// The user events that gossip receives; `None` after the first call.
+    #[must_use]
+    pub fn take_events(&self) -> Option<mpsc::Receiver<TimedBroadcast>> {
+        self.shared.events.lock().take()
+    }
+
+    /// Whether this node is leaving the cluster, and must not be registered again.
+    #[must_use]
+    pub fn is_leaving(&self) -> bool {
+        self.shared.leaving.load(Ordering::Relaxed)
+    }
+
+    /// Stops the node's part in the cluster. Acknowledged writes are safe.
+    pub async fn shutdown(&self) {
+        self.shared.stop.cancel();
+        self.forwarder.raft.shutdown().await;
+    }
+}

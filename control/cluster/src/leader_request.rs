@@ -1,0 +1,253 @@
+//! Requests that only the leader can execute, because they need its memory: lock delays, and the TTLs of sessions and
+//! checks.
+//!
+//! The leader executes them directly; other nodes forward them. They write to the log only if they change the registry.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use callboard_proto::text::Text;
+use callboard_proto::{CheckId, NodeName};
+use callboard_registry::{Command, KvCondition, Outcome, TxnFault, TxnOp, TxnOutcome};
+
+use crate::access_control::Agent;
+use crate::error::Error;
+use crate::handle::Cluster;
+use crate::leader_memory::{HeartbeatOutcome, LeaderMemory, PresenceId};
+use crate::rpc::{LeaderRequest, LeaderResponse, LeaderResult, ReadGuarantee, RequestError};
+
+/// How often acquiring a lock is attempted while other clients write the key.
+const ACQUIRE_ATTEMPTS: usize = 32;
+
+impl Cluster {
+    /// Acquires the lock on a key for a session. Returns false while another session holds it or its lock delay lasts.
+    ///
+    /// # Errors
+    /// [`Error::Refused`] for an unknown session. For other errors see [`Error`].
+    pub async fn acquire(&self, key: Text, value: Arc<[u8]>, flags: u64, session: Text) -> Result<bool, Error> {
+        let request = LeaderRequest::Acquire { key, value, flags, session };
+        Ok(self.ask_leader(request).await? == LeaderResult::Confirmed(true))
+    }
+
+    /// Executes all operations of a transaction, or none. Locking a key fails while its lock delay lasts.
+    ///
+    /// # Errors
+    /// See [`Error`] for whether the transaction took effect.
+    pub async fn transact(&self, ops: Vec<TxnOp>) -> Result<TxnOutcome, Error> {
+        match self.ask_leader(LeaderRequest::Transact { ops }).await? {
+            LeaderResult::Txn(outcome) => Ok(outcome),
+            _ => Err(Error::unexpected_response()),
+        }
+    }
+
+    /// Restarts the TTL of a session. Returns whether the session exists.
+    ///
+    /// # Errors
+    /// When no leader can be reached.
+    pub async fn renew_session(&self, id: &Text) -> Result<bool, Error> {
+        let request = LeaderRequest::RenewSession { id: id.clone() };
+        Ok(self.ask_leader(request).await? == LeaderResult::Confirmed(true))
+    }
+
+    /// Restarts the TTL of a check, and sets the presence that it depends on.
+    ///
+    /// # Errors
+    /// When no leader can be reached.
+    pub async fn heartbeat(
+        &self,
+        node: NodeName,
+        id: CheckId,
+        presence: Option<PresenceId>,
+    ) -> Result<HeartbeatOutcome, Error> {
+        let plain = LeaderRequest::Heartbeat { node: node.clone(), id: id.clone() };
+        let result = match presence {
+            None => self.ask_leader(plain).await,
+            Some(presence) => match self.ask_leader(LeaderRequest::PresentHeartbeat { node, id, presence }).await {
+                // A leader of an earlier release knows no presences.
+                Err(Error::Forwarded(_)) => self.ask_leader(plain).await,
+                result => result,
+            },
+        };
+        match result? {
+            LeaderResult::Heartbeat(outcome) => Ok(outcome),
+            _ => Err(Error::unexpected_response()),
+        }
+    }
+
+    /// Reports that the connection of a presence has ended.
+    ///
+    /// # Errors
+    /// When no leader can be reached, or it knows no presences.
+    pub async fn presence_lost(&self, presence: PresenceId) -> Result<(), Error> {
+        self.ask_leader(LeaderRequest::PresenceLost { presence }).await.map(|_| ())
+    }
+
+    /// Starts the TTLs of checks that were just registered; known ones start again.
+    ///
+    /// # Errors
+    /// When no leader can be reached.
+    pub async fn checks_registered(&self, node: NodeName, ids: Vec<CheckId>) -> Result<(), Error> {
+        self.ask_leader(LeaderRequest::ChecksRegistered { node, ids }).await.map(|_| ())
+    }
+
+    /// Has the leader execute a request, and waits until this node has applied the resulting log entries.
+    pub(crate) async fn ask_leader(&self, request: LeaderRequest) -> Result<LeaderResult, Error> {
+        let deadline = self.forwarder.deadline();
+        loop {
+            if self.is_leader() {
+                match self.execute(request.clone()).await {
+                    Ok(response) => return Ok(response.result),
+                    Err(RequestError::Retry(_)) => {}
+                    Err(RequestError::Refused(refusal)) => return Err(Error::Refused(refusal)),
+                    Err(RequestError::Failed(reason) | RequestError::OutcomeUnknown(reason)) => {
+                        return Err(Error::Forwarded(reason.into()));
+                    }
+                }
+            } else if let Some(leader) = self.forwarder.remote_leader()
+                && let Some(response) = self.forwarder.forward(leader, &request, self.own_token().as_ref()).await?
+            {
+                return Ok(response.result);
+            }
+            self.forwarder.pause(deadline).await?;
+        }
+    }
+
+    /// Executes a request of this or another node, on the leader.
+    pub(crate) async fn execute(&self, request: LeaderRequest) -> Result<LeaderResponse, RequestError> {
+        if !self.is_leader() {
+            return Err(RequestError::Retry("this node is not the leader".to_owned()));
+        }
+        let memory = || self.leader_memory().ok_or_else(|| RequestError::Retry("this node is starting".to_owned()));
+        let mut log_index = 0;
+        let result = match request {
+            LeaderRequest::RenewSession { id } => {
+                let exists = memory()?.renew_session(&id);
+                // The holder of a lock relies on the answer. A later leader starts the TTL again, but one that has replaced
+                // this node already would not know of the renewal.
+                if !self.is_sole_leader() {
+                    let confirmed = self.forwarder.raft.read_barrier(ReadGuarantee::Lease.into()).await;
+                    confirmed.map_err(|error| RequestError::Retry(error.to_string()))?;
+                }
+                LeaderResult::Confirmed(exists)
+            }
+            LeaderRequest::Heartbeat { node, id } => LeaderResult::Heartbeat(memory()?.heartbeat(&node, &id, None)),
+            LeaderRequest::PresentHeartbeat { node, id, presence } => {
+                LeaderResult::Heartbeat(memory()?.heartbeat(&node, &id, Some(presence)))
+            }
+            LeaderRequest::PresenceLost { presence } => {
+                memory()?.presence_lost(presence);
+                LeaderResult::Done
+            }
+            LeaderRequest::ChecksRegistered { node, ids } => {
+                memory()?.checks_registered(&node, &ids);
+                LeaderResult::Done
+            }
+            LeaderRequest::Acquire { key, value, flags, session } => {
+                let acquired = self.acquire_on_leader(key, value, flags, session).await?;
+                log_index = self.log_index().await?;
+                LeaderResult::Confirmed(acquired)
+            }
+            LeaderRequest::Transact { ops } => {
+                let outcome = self.transact_on_leader(ops).await?;
+                log_index = self.log_index().await?;
+                LeaderResult::Txn(outcome)
+            }
+            LeaderRequest::Health => LeaderResult::Health(self.local_health()?),
+            LeaderRequest::TransferLeadership { to } => LeaderResult::Confirmed(self.transfer_leadership(to).await),
+            LeaderRequest::RemoveMember { raft_id, node } => {
+                // The removed node receives no further log entries, so it must not wait for any: the index stays 0.
+                self.remove_member(raft_id, node).await?;
+                LeaderResult::Done
+            }
+        };
+        Ok(LeaderResponse { result, log_index })
+    }
+
+    /// Whether a client agent may send a request: for its own checks, and to leave the cluster.
+    pub(crate) fn is_for_agents(&self, request: &LeaderRequest) -> bool {
+        match request {
+            LeaderRequest::TransferLeadership { .. } => false,
+            LeaderRequest::RemoveMember { raft_id, .. } => {
+                let members = self.members();
+                let is_server = members.by_raft_id(*raft_id).is_some_and(|member| member.info.is_server());
+                !is_server && self.status.borrow().voters.iter().all(|voter| voter.id != *raft_id)
+            }
+            LeaderRequest::Acquire { .. }
+            | LeaderRequest::Transact { .. }
+            | LeaderRequest::RenewSession { .. }
+            | LeaderRequest::Heartbeat { .. }
+            | LeaderRequest::PresentHeartbeat { .. }
+            | LeaderRequest::PresenceLost { .. }
+            | LeaderRequest::ChecksRegistered { .. }
+            | LeaderRequest::Health => true,
+        }
+    }
+
+    /// Checks the permissions of a client agent for a request.
+    pub(crate) fn permit_request(&self, agent: &Agent, request: &LeaderRequest) -> Result<(), RequestError> {
+        match request {
+            LeaderRequest::Acquire { key, value, flags, .. } => {
+                let (key, value, condition) = (key.clone(), value.clone(), KvCondition::Always);
+                self.permit(agent, &[Command::KvSet { key, value, flags: *flags, condition }])
+            }
+            LeaderRequest::Transact { ops } => self.permit(agent, &[Command::Txn(ops.clone())]),
+            _ => Ok(()),
+        }
+    }
+
+    /// Checks the permissions of a client agent for writes.
+    pub(crate) fn permit(&self, agent: &Agent, commands: &[Command]) -> Result<(), RequestError> {
+        let starting = || RequestError::Retry("this node is starting".to_owned());
+        self.access_control().ok_or_else(starting)?.permit(agent, commands).map_err(RequestError::Failed)
+    }
+
+    /// The log index up to which a node must apply entries to show everything done so far.
+    pub(crate) async fn log_index(&self) -> Result<u64, RequestError> {
+        let index = self.forwarder.raft.read_barrier(ReadGuarantee::Lease.into()).await;
+        index.map_err(|error| RequestError::OutcomeUnknown(error.to_string()))
+    }
+
+    fn leader_memory(&self) -> Option<Arc<dyn LeaderMemory>> {
+        self.shared.leader_memory.get()?.upgrade()
+    }
+
+    async fn transact_on_leader(&self, mut ops: Vec<TxnOp>) -> Result<TxnOutcome, Error> {
+        for _ in 0..ACQUIRE_ATTEMPTS {
+            // The index is read before the lock delays: the registry detects a lock that is lost in between.
+            let seen = self.registry().index();
+            let now = Instant::now();
+            let delayed = |key: &&Text| self.lock_delays.is_delayed(key, now);
+            let faults = ops.iter().enumerate().filter_map(|(op, operation)| {
+                let key = operation.locks().filter(delayed)?;
+                Some(TxnFault { op, what: format!("failed to lock key {key:?} due to lock delay") })
+            });
+            let faults: Vec<TxnFault> = faults.collect();
+            if !faults.is_empty() {
+                return Ok(Err(faults));
+            }
+            ops.iter_mut().for_each(|op| op.saw(seen));
+            if let Outcome::Txn(outcome) = self.propose(Command::Txn(ops.clone())).await? {
+                return Ok(outcome);
+            }
+        }
+        let locks = ops.iter().enumerate().filter_map(|(op, operation)| Some((op, operation.locks()?)));
+        let busy = |key| format!("failed to lock key {key:?}: other clients keep writing it");
+        Ok(Err(locks.map(|(op, key)| TxnFault { op, what: busy(key) }).collect()))
+    }
+
+    async fn acquire_on_leader(&self, key: Text, value: Arc<[u8]>, flags: u64, session: Text) -> Result<bool, Error> {
+        for _ in 0..ACQUIRE_ATTEMPTS {
+            // The index is read before the lock delay: the registry detects a lock that is lost in between.
+            let seen = self.registry().index();
+            if self.lock_delays.is_delayed(&key, Instant::now()) {
+                return Ok(false);
+            }
+            let condition = KvCondition::Acquire { session: session.clone(), seen };
+            match self.propose(Command::KvSet { key: key.clone(), value: value.clone(), flags, condition }).await? {
+                Outcome::Conflict => {}
+                outcome => return Ok(outcome == Outcome::ConditionMet(true)),
+            }
+        }
+        Ok(false)
+    }
+}

@@ -1,0 +1,62 @@
+//! The replicated registry as the rest of the control node sees it: writes, reads, waiting for changes, leadership and
+//! membership.
+//!
+//! [`Cluster`] is the only handle; no type of the consensus engine or of the gossip library is visible outside. A write
+//! returns when it is on disk at a quorum and visible on this node.
+//!
+//! [`acl`] decides what a token may do, [`tls`] holds the certificates of a node, and [`watch`] wakes blocked readers.
+
+mod access_control;
+pub mod acl;
+mod agent_forwarding;
+mod batch;
+pub mod client_connections;
+mod decision_expiry;
+mod error;
+#[cfg(feature = "testing")]
+pub mod fuzz;
+mod gossip;
+mod handle;
+mod hanging_log;
+pub mod identity;
+mod leader_forwarding;
+mod leader_memory;
+mod leader_request;
+mod lock_delay;
+mod log_entry;
+mod machine;
+mod membership;
+mod observer;
+mod operator_log;
+mod options;
+mod outdated;
+pub mod private_files;
+mod read_barrier;
+mod readers;
+mod recovery;
+mod rpc;
+pub mod self_wake;
+pub mod sockets;
+mod start;
+#[cfg(test)]
+mod tests;
+pub mod timings;
+pub mod tls;
+pub mod ttl_timers;
+pub mod watch;
+mod write_outcomes;
+
+pub use access_control::{AccessControl, Agent, AgentResponse, NameLookup, StreamHandler};
+pub use decision_expiry::expire_decisions;
+pub use error::Error;
+pub use gossip::{
+    BROADCAST_MAX, Broadcast, Gossip, GossipOptions, GossipSockets, JoinError, KeyError, KeyOperation, KeyReport,
+    Keyring, KeyringOptions, Member, MemberInfo, MemberList, MemberRole, MemberStatus, Statement, TimedBroadcast,
+};
+pub use handle::{Cluster, View};
+pub use leader_memory::{HeartbeatOutcome, LeaderMemory, PresenceId};
+pub use membership::join::retry_join;
+pub use membership::leave::ForceLeaveError;
+pub use membership::server_info::{Health, ServerHealth, ServerInfo};
+pub use options::{BootstrapMode, ClusterOptions, Network};
+pub use rpc::RpcTls;

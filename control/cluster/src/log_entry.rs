@@ -1,0 +1,53 @@
+//! The entries of the Raft log: batches of commands, and the rule for entries that this release cannot read.
+//!
+//! An entry is a format byte and the commands in postcard. A release that adds a command or a field puts [`NEWER`] and its
+//! own name before the entries that contain it: an older node stops there, because its state would differ from then on.
+//! Nodes write no other entries, so any other bytes have no effect, on any node. Logs of release 0.3.0 can contain such
+//! bytes.
+
+use callboard_registry::{Command, entry_beginning, known_entry};
+
+/// The first byte of an entry: the format version.
+const FORMAT: u8 = 3;
+/// The first bytes of an entry that only newer releases can read. The length of the release's name in one byte, the name
+/// and the content follow.
+const NEWER: &[u8] = b"\x04callboard\0";
+/// The name of this release.
+const RELEASE: &str = env!("CARGO_PKG_VERSION");
+
+/// Why an entry cannot be read.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Unreadable {
+    /// Another release can read it.
+    #[error("the log entry needs callboard {0:?} or later, and this is {RELEASE}; upgrade this node")]
+    NeedsRelease(String),
+    /// No release can read it.
+    #[error("not a log entry: {0}")]
+    Malformed(String),
+}
+
+/// Encodes a batch of commands.
+pub(crate) fn encode(batch: &[Command]) -> postcard::Result<Vec<u8>> {
+    postcard::to_io(batch, entry_beginning(batch, NEWER, FORMAT))
+}
+
+/// Decodes a batch of commands. The result depends on the bytes and the release only.
+pub(crate) fn decode(entry: &[u8]) -> Result<Vec<Command>, Unreadable> {
+    let entry = known_entry(entry, NEWER);
+    if let Some((length, rest)) = entry.strip_prefix(NEWER).and_then(<[u8]>::split_first) {
+        let release = rest.get(..usize::from(*length)).unwrap_or(rest);
+        return Err(Unreadable::NeedsRelease(String::from_utf8_lossy(release).into_owned()));
+    }
+    match entry.split_first() {
+        Some((&FORMAT, batch)) => postcard::from_bytes(batch).map_err(|error| Unreadable::Malformed(error.to_string())),
+        Some((format, _)) => Err(Unreadable::Malformed(format!("format {format} is unknown, expected {FORMAT}"))),
+        None => Err(Unreadable::Malformed("it is empty".to_owned())),
+    }
+}
+
+/// An entry as a newer release would write it.
+#[cfg(test)]
+pub(crate) fn of_release(release: &str) -> Vec<u8> {
+    let length = u8::try_from(release.len()).unwrap();
+    [NEWER, &[length], release.as_bytes(), b"content"].concat()
+}

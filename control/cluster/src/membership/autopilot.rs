@@ -1,0 +1,159 @@
+//! Decides which servers become voters and which failed ones are removed. Pure: the time is an argument.
+//!
+//! A learner becomes a voter when it has been up for the stabilization time and is close to the end of the leader's
+//! log. A voter whose node returned under another identity, because it lost its data, is removed at once while a majority
+//! is up: it can never vote again. A failed voter is removed only if cleanup is enabled and enough voters remain up: a
+//! majority of the present voters, and the configured minimum. One change at a time; the caller asks again after each.
+
+use std::collections::HashMap;
+use std::time::Instant;
+
+use callboard_consensus::{Peer, Status};
+use callboard_registry::AutopilotSettings;
+
+use crate::gossip::{Member, MemberList, MemberStatus};
+
+/// A change of the Raft cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Action {
+    /// Makes a learner a voter.
+    Promote(u64),
+    /// Removes a failed voter.
+    Remove(u64),
+}
+
+/// Returns the next change, on the leader. `replaced` are the voters that [`replaced_voters`] found.
+pub(crate) fn next_action(
+    status: &Status,
+    members: &MemberList,
+    settings: &AutopilotSettings,
+    replaced: &[u64],
+    now: Instant,
+) -> Option<Action> {
+    let stable = |since: Instant| now.saturating_duration_since(since) >= settings.stabilization;
+    let is_up = |id: u64| id == status.node_id || members.by_raft_id(id).is_some_and(Member::is_up);
+    let up = status.voters.iter().filter(|voter| is_up(voter.id)).count();
+    let quorum = up > status.voters.len() / 2;
+    if let Some(id) = replaced.first().filter(|_| quorum) {
+        return Some(Action::Remove(*id));
+    }
+    for learner in &status.learners {
+        let Some(member) = members.by_raft_id(learner.id) else { continue };
+        let matched = status.matched.get(&learner.id).copied().unwrap_or(0);
+        let caught_up = matched.saturating_add(settings.trailing_max) >= status.last_log;
+        let eligible = member.status == MemberStatus::Alive && member.info.is_server();
+        if eligible && caught_up && stable(member.since) {
+            return Some(Action::Promote(learner.id));
+        }
+    }
+    if !settings.cleanup {
+        return None;
+    }
+    let enough = quorum && (status.voters.len() as u64) > settings.voters_min;
+    status.voters.iter().filter(|_| enough).find_map(|voter| {
+        let member = members.by_raft_id(voter.id)?;
+        let failed = member.status == MemberStatus::Failed && stable(member.since);
+        failed.then_some(Action::Remove(voter.id))
+    })
+}
+
+/// The voters whose nodes returned under another identity. `names` are the last known names of the voters, in lower case;
+/// a leader that does not know one recognizes the node by its address.
+pub(crate) fn replaced_voters(status: &Status, members: &MemberList, names: &HashMap<u64, String>) -> Vec<u64> {
+    let is_replaced = |voter: &&Peer| {
+        let returned = |member: &Member| {
+            let same_name = names.get(&voter.id).is_some_and(|name| *name == member.info.folded_name());
+            member.is_up() && member.info.is_server() && (same_name || member.info.rpc.to_string() == voter.address)
+        };
+        voter.id != status.node_id && members.by_raft_id(voter.id).is_none() && members.iter().any(returned)
+    };
+    status.voters.iter().filter(is_replaced).map(|voter| voter.id).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn peers(ids: &[u64]) -> Vec<Peer> {
+        ids.iter().map(|id| Peer { id: *id, address: String::new() }).collect()
+    }
+
+    fn status(voters: &[u64], learners: &[u64], matched: u64) -> Status {
+        Status {
+            node_id: 1,
+            voters: peers(voters),
+            learners: peers(learners),
+            last_log: 1000,
+            matched: learners.iter().map(|id| (*id, matched)).collect(),
+            ..Status::default()
+        }
+    }
+
+    #[test]
+    fn a_learner_becomes_a_voter_when_it_is_stable_and_caught_up() {
+        let members = MemberList::of(&[("s1", 1, true), ("s2", 2, true), ("c1", 3, false)]);
+        let later = Instant::now() + AutopilotSettings::default().stabilization;
+        let next_action = |matched, now| {
+            next_action(&status(&[1], &[3, 2], matched), &members, &AutopilotSettings::default(), &[], now)
+        };
+        assert_eq!(next_action(1000, Instant::now()), None, "up for too short a time");
+        assert_eq!(next_action(749, later), None, "too far behind");
+        assert_eq!(next_action(750, later), Some(Action::Promote(2)));
+    }
+
+    #[test]
+    fn a_failed_voter_is_removed_only_while_a_majority_is_up() {
+        let up = MemberList::of(&[("s1", 1, true), ("s2", 2, true), ("s3", 3, true)]);
+        let one_down = up.clone().failing(&["s3"]);
+        let two_down = up.clone().failing(&["s2", "s3"]);
+        let later = Instant::now() + AutopilotSettings::default().stabilization;
+        let voters = status(&[1, 2, 3], &[], 0);
+        assert_eq!(next_action(&voters, &up, &AutopilotSettings::default(), &[], later), None);
+        assert_eq!(
+            next_action(&voters, &one_down, &AutopilotSettings::default(), &[], Instant::now()),
+            None,
+            "failed only just now"
+        );
+        assert_eq!(next_action(&voters, &one_down, &AutopilotSettings::default(), &[], later), Some(Action::Remove(3)));
+        assert_eq!(next_action(&voters, &two_down, &AutopilotSettings::default(), &[], later), None);
+        assert_eq!(
+            next_action(
+                &voters,
+                &one_down,
+                &AutopilotSettings { voters_min: 3, ..AutopilotSettings::default() },
+                &[],
+                later
+            ),
+            None
+        );
+        assert_eq!(
+            next_action(
+                &voters,
+                &one_down,
+                &AutopilotSettings { cleanup: false, ..AutopilotSettings::default() },
+                &[],
+                later
+            ),
+            None
+        );
+        // A voter that gossip does not list counts as unknown, not as failed.
+        let unheard = MemberList::of(&[("s1", 1, true), ("s2", 2, true)]);
+        assert_eq!(next_action(&voters, &unheard, &AutopilotSettings::default(), &[], later), None);
+    }
+
+    #[test]
+    fn a_voter_whose_node_returned_under_another_identity_is_removed_while_a_majority_is_up() {
+        // s3 lost its disk and is now 9.
+        let members = MemberList::of(&[("s1", 1, true), ("s2", 2, true), ("s3", 9, true)]);
+        let voters = status(&[1, 2, 3], &[9], 0);
+        let names = HashMap::from([(2, "s2".to_owned()), (3, "s3".to_owned())]);
+        assert_eq!(replaced_voters(&voters, &members, &HashMap::new()), [0; 0], "neither name nor address is known");
+        let replaced = replaced_voters(&voters, &members, &names);
+        assert_eq!(replaced, [3]);
+        let next = |members| next_action(&voters, members, &AutopilotSettings::default(), &replaced, Instant::now());
+        assert_eq!(next(&members), Some(Action::Remove(3)));
+        assert_eq!(next(&members.clone().failing(&["s2"])), None);
+        let moved = Status { voters: vec![Peer { id: 3, address: "127.0.0.1:2".to_owned() }], ..voters.clone() };
+        assert_eq!(replaced_voters(&moved, &members, &HashMap::new()), [3], "the address is that of other members");
+    }
+}

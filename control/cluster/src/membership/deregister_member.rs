@@ -1,0 +1,114 @@
+//! Removes the node of a member from the catalog: the member left, or another one has its name.
+//!
+//! What applications keep registered on the node stays, because their life does not depend on its agent, and the node stays
+//! with it, without the identity of the member.
+
+use callboard_proto::text::Text;
+use callboard_proto::{InstanceId, Node, NodeName};
+use callboard_registry::{Command, Missing, NodeUpdate, Prune, Registration, Registry};
+use futures_util::future::try_join_all;
+
+use crate::error::Error;
+use crate::handle::Cluster;
+
+impl Cluster {
+    /// Removes a node with everything that its agent keeps registered. On the leader.
+    ///
+    /// # Errors
+    /// See [`Error`]. A part may be removed; the node then still has the identity of the member.
+    pub(crate) async fn deregister_member(&self, node: &NodeName) -> Result<(), Error> {
+        let Removal { first, last } = removal(&self.registry(), node);
+        try_join_all(first.into_iter().map(|command| self.propose(command))).await?;
+        self.propose(last).await?;
+        Ok(())
+    }
+}
+
+/// The commands of a removal.
+struct Removal {
+    /// In any order.
+    first: Vec<Command>,
+    /// After the others.
+    last: Command,
+}
+
+fn removal(registry: &Registry, name: &NodeName) -> Removal {
+    let (stay, go): (Vec<_>, Vec<_>) = registry.instances_on(name).partition(|instance| instance.is_of_application());
+    // Maintenance mode, a check that is not run, ends with the agent, unless it is an operator's decision.
+    let (checks_stay, checks_go): (Vec<_>, Vec<_>) = registry
+        .checks_of(name, &InstanceId::none())
+        .filter(|check| !registry.is_decided(name, &check.id))
+        .partition(|check| check.is_of_application() && check.definition.is_some());
+    let known = registry.node(name).filter(|_| !stay.is_empty() || !checks_stay.is_empty());
+    let Some(known) = known else {
+        return Removal { first: Vec::new(), last: Command::DeregisterNode { node: name.clone() } };
+    };
+    let (node, missing) = (|| name.clone(), Missing::Ignore);
+    let instances = go.into_iter().map(|instance| {
+        let id = instance.id.clone();
+        Command::DeregisterInstance { node: node(), id, prune: Prune::Keep, missing }
+    });
+    let checks =
+        checks_go.into_iter().map(|check| Command::DeregisterCheck { node: node(), id: check.id.clone(), missing });
+    let last = Command::Register(Box::new(Registration {
+        node: Node { id: Text::default(), ..Node::clone(known) },
+        node_update: NodeUpdate::Put,
+        instance: None,
+        checks: Vec::new(),
+        checks_replace: false,
+    }));
+    Removal { first: instances.chain(checks).collect(), last }
+}
+
+#[cfg(test)]
+mod tests {
+    use callboard_proto::api::agent::ServiceRequest;
+    use callboard_proto::api::check::CheckRequest;
+    use callboard_proto::duration::GoDuration;
+
+    use super::*;
+    use crate::identity::alive_check;
+    use callboard_registry::{ChangedTopics, Outcome};
+
+    fn apply(registry: &mut Registry, command: Command) {
+        let outcome = registry.apply(command, &mut ChangedTopics::default());
+        assert_eq!(outcome, Outcome::Done);
+    }
+
+    fn register(registry: &mut Registry, name: &str, of_application: bool) {
+        let node = Node { name: NodeName::parse("host").unwrap(), id: "id".into(), ..Node::default() };
+        let check = CheckRequest { ttl: GoDuration(1_000_000_000), ..CheckRequest::default() };
+        let request = ServiceRequest { name: name.to_owned(), check: Some(check.clone()), ..ServiceRequest::default() };
+        let (instance, mut checks) = request.validate(&node.name).unwrap();
+        let id = format!("{name}-node");
+        checks.push(CheckRequest { id, ..check }.validate(&node.name, InstanceId::none(), None, Some("n")).unwrap());
+        checks.push(alive_check(&node.name));
+        let instance = Some(instance);
+        let node_update = NodeUpdate::Ensure;
+        let mut registration = Registration { node, node_update, instance, checks, checks_replace: false };
+        if of_application {
+            registration.set_of_application();
+        }
+        apply(registry, Command::Register(Box::new(registration)));
+    }
+
+    /// The identity of the node, and the ids of the services and checks that are left.
+    fn after_removal(mut registry: Registry) -> Option<(String, String)> {
+        let name = NodeName::parse("host").unwrap();
+        let Removal { first, last } = removal(&registry, &name);
+        first.into_iter().chain([last]).for_each(|command| apply(&mut registry, command));
+        let services = registry.instances_on(&name).map(|row| row.id.to_string());
+        let checks = registry.checks_on(&name).map(|row| row.id.to_string());
+        let left = services.chain(checks).collect::<Vec<_>>().join(" ");
+        registry.node(&name).map(|node| (node.id.to_string(), left))
+    }
+
+    #[test]
+    fn a_node_leaves_with_its_agent_unless_an_application_is_on_it() {
+        let mut registry = Registry::default();
+        register(&mut registry, "web", false);
+        assert_eq!(after_removal(registry.clone()), None);
+        register(&mut registry, "app", true);
+        assert_eq!(after_removal(registry), Some((String::new(), "app app-node service:app".to_owned())));
+    }
+}

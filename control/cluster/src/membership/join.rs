@@ -1,0 +1,121 @@
+//! Joining an existing cluster: by configured addresses, and after a restart by those that the Raft log and the file of known
+//! members contain.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use callboard_consensus::Peer;
+use tokio_util::sync::CancellationToken;
+use tracing::{debug, error, warn};
+
+use crate::gossip::{JoinError, Member};
+use crate::handle::Cluster;
+use crate::rpc::{Lane, decode, encode};
+
+/// How long another node may take to respond.
+const RESPONSE_MAX: Duration = Duration::from_secs(2);
+/// The time between two attempts to rejoin known members.
+const REJOIN_INTERVAL: Duration = Duration::from_secs(3);
+
+/// How many known members are tried at a time.
+const MEMBERS_PER_ROUND: usize = 3;
+
+/// Finds the other members after a restart: asks the peers in the Raft log for their gossip addresses, then tries `members`,
+/// which were known before. Does so again whenever gossip finds no other member up, until stopped. A client agent without a
+/// copy of the registry needs a server.
+pub(crate) async fn rejoin_known_peers(cluster: Cluster, mut members: Vec<SocketAddr>, stop: CancellationToken) {
+    loop {
+        let peers: Vec<Peer> = {
+            let status = cluster.status.borrow();
+            let others = status.voters.iter().chain(&status.learners).filter(|peer| peer.id != status.node_id);
+            others.cloned().collect()
+        };
+        for peer in peers.into_iter().filter(|_| is_alone(&cluster)) {
+            let client = &cluster.forwarder.client;
+            let Some(address) = client.addresses.of(&peer) else { continue };
+            let response = client.call(address, Lane::General, "/internal/gossip", encode(&()), RESPONSE_MAX).await;
+            let Ok(body) = response else { continue };
+            let Ok(gossip) = decode::<SocketAddr>(&body) else { continue };
+            match cluster.gossip.join(&gossip.to_string()).await {
+                Ok(()) => break,
+                Err(error @ JoinError::Duplicate { .. }) => return stop_consensus(&cluster, &error).await,
+                Err(error) => debug!(error = &error as &dyn std::error::Error, "rejoining a member failed; retrying"),
+            }
+        }
+        fastrand::shuffle(&mut members);
+        for address in members.iter().take(MEMBERS_PER_ROUND).filter(|_| is_alone(&cluster)) {
+            match cluster.gossip.join(&address.to_string()).await {
+                Ok(()) => break,
+                Err(error @ JoinError::Duplicate { .. }) => return stop_consensus(&cluster, &error).await,
+                Err(error) => debug!(error = &error as &dyn std::error::Error, "rejoining a member failed; retrying"),
+            }
+        }
+        tokio::select! {
+            () = stop.cancelled() => return,
+            () = tokio::time::sleep(REJOIN_INTERVAL) => {}
+        }
+    }
+}
+
+fn is_alone(cluster: &Cluster) -> bool {
+    let (own, observes) = (cluster.node_id(), cluster.observes());
+    let is_of_use = |member: &Member| member.info.raft_id != own && (!observes || member.info.is_server());
+    !cluster.is_leaving() && !cluster.members().iter().any(|member| member.is_up() && is_of_use(member))
+}
+
+/// Stops this node: with the identity of a running server, it would vote in its name.
+async fn stop_consensus(cluster: &Cluster, reason: &JoinError) {
+    error!(error = reason as &dyn std::error::Error, "another node has the identity of this one; stopping");
+    let _ = cluster.shared.stop_reason.set(reason.to_string());
+    cluster.forwarder.raft.shutdown().await;
+}
+
+/// Joins a cluster at one of several addresses, and retries until it succeeds. Returns false after `attempts_max` failed
+/// attempts.
+pub async fn retry_join(
+    cluster: Cluster,
+    addresses: Vec<String>,
+    interval: Duration,
+    attempts_max: Option<u64>,
+    stop: CancellationToken,
+) -> bool {
+    let mut attempts = 0;
+    loop {
+        match join_any(&cluster, &addresses).await {
+            Ok(()) => return true,
+            Err(error @ JoinError::Duplicate { .. }) => {
+                stop_consensus(&cluster, &error).await;
+                return true;
+            }
+            Err(error) => {
+                warn!(error = &error as &dyn std::error::Error, retry_in = ?interval, "joining the cluster failed");
+            }
+        }
+        attempts += 1;
+        if attempts_max.is_some_and(|max| attempts >= max) {
+            return false;
+        }
+        tokio::select! {
+            () = stop.cancelled() => return true,
+            () = tokio::time::sleep(interval) => {}
+        }
+    }
+}
+
+async fn join_any(cluster: &Cluster, addresses: &[String]) -> Result<(), JoinError> {
+    let mut last = None;
+    let mut joined = false;
+    for address in addresses {
+        match cluster.gossip.join(address).await {
+            // A client agent follows the cluster that it finds first; the others may be of another one.
+            Ok(()) if cluster.observes() => return Ok(()),
+            Ok(()) => joined = true,
+            Err(error @ JoinError::Duplicate { .. }) => return Err(error),
+            Err(error) => last = Some(error),
+        }
+    }
+    match last {
+        Some(error) if !joined => Err(error),
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,18 @@
+//! Which nodes belong to the cluster: how it forms, how nodes join and leave, and how healthy its servers are.
+//!
+//! `gossip` finds the members. The leader makes the Raft configuration (`autopilot`) and the catalog (`reconcile`) match them.
+
+pub(crate) mod autopilot;
+pub(crate) mod bootstrap;
+pub(crate) mod bootstrap_promise;
+pub(crate) mod cluster_id;
+pub(crate) mod coordinates;
+pub(crate) mod deregister_member;
+pub(crate) mod health;
+pub(crate) mod health_history;
+pub(crate) mod join;
+pub(crate) mod known_members;
+pub(crate) mod leave;
+pub(crate) mod reconcile;
+pub(crate) mod server_info;
+pub(crate) mod servers;

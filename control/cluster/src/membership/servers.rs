@@ -1,0 +1,60 @@
+//! Listing the servers of the Raft cluster, removing one, and transferring leadership.
+
+use super::server_info::ServerInfo;
+use crate::error::Error;
+use crate::handle::Cluster;
+use crate::identity::node_uuid;
+use crate::rpc::{LeaderRequest, LeaderResult};
+
+impl Cluster {
+    /// The servers of the Raft cluster, without learners that never become voters.
+    #[must_use]
+    pub fn servers(&self) -> Vec<ServerInfo> {
+        let members = self.members();
+        let status = self.status.borrow();
+        let row = |peer: &callboard_consensus::Peer, voter| {
+            let info = members.by_raft_id(peer.id).map(|member| &member.info);
+            let last_index = match peer.id == status.node_id {
+                true => status.last_log,
+                false => status.matched.get(&peer.id).copied().unwrap_or(0),
+            };
+            ServerInfo {
+                raft_id: peer.id,
+                id: info.map_or_else(|| node_uuid(peer.id), |info| info.node_id.clone()),
+                name: info.map(|info| info.name.clone()).unwrap_or_default(),
+                address: self.address_of(peer),
+                leader: status.leader.as_ref().is_some_and(|leader| leader.id == peer.id),
+                voter,
+                last_index,
+            }
+        };
+        let is_server = |id| members.by_raft_id(id).is_some_and(|member| member.info.is_server());
+        let voters = status.voters.iter().map(|peer| row(peer, true));
+        let learners = status.learners.iter().filter(|peer| is_server(peer.id)).map(|peer| row(peer, false));
+        voters.chain(learners).collect()
+    }
+
+    /// Removes a server from the Raft cluster.
+    ///
+    /// # Errors
+    /// See [`Error`] for whether the removal took effect.
+    pub async fn remove_server(&self, raft_id: u64) -> Result<(), Error> {
+        self.ask_leader(LeaderRequest::RemoveMember { raft_id, node: None }).await.map(|_| ())
+    }
+
+    /// Transfers leadership to a voter: the given one, or else the one with the most log entries. Returns whether there is
+    /// such a voter.
+    ///
+    /// # Errors
+    /// See [`Error`] for whether the transfer took effect.
+    pub async fn transfer_leader(&self, to: Option<u64>) -> Result<bool, Error> {
+        let leader = || self.forwarder.leader_id();
+        let before = leader();
+        match self.ask_leader(LeaderRequest::TransferLeadership { to }).await {
+            Ok(result) => Ok(result == LeaderResult::Confirmed(true)),
+            // This node may learn of the new leader before the old one responds.
+            Err(_) if leader().is_some_and(|now| before != Some(now) && to.is_none_or(|to| to == now)) => Ok(true),
+            Err(error) => Err(error),
+        }
+    }
+}

@@ -1,0 +1,117 @@
+//! What a client agent without a copy of the registry has a server answer.
+
+use std::net::SocketAddr;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use callboard_proto::acl::rows::MANAGEMENT;
+use http::{HeaderValue, Request, Response};
+use tracing::{debug, warn};
+
+use super::feed::run;
+use crate::acl::Secret;
+use crate::error::Error;
+use crate::gossip::Member;
+use crate::handle::Cluster;
+use crate::rpc::{LOG_INDEX, RpcError, encode};
+
+/// How long a server may take to look up a name.
+const LOOKUP_MAX: Duration = Duration::from_secs(2);
+
+impl Cluster {
+    /// Whether this node is a client agent without a copy of the registry. [`Self::registry`] then has the rows of its own
+    /// node only.
+    #[must_use]
+    pub fn observes(&self) -> bool {
+        self.forwarder.feed.is_some()
+    }
+
+    /// Whether the cluster has access control, as far as this node knows.
+    #[must_use]
+    pub fn is_guarded(&self) -> bool {
+        let known = self.forwarder.feed.as_ref().is_some_and(|feed| feed.guarded.load(Ordering::Acquire));
+        known || self.registry().acl_policy(MANAGEMENT).is_some()
+    }
+
+    /// Has servers tell this node from now on what it needs, if it has no copy of the registry. Until then,
+    /// [`Self::registry`] is the copy from the time when it kept one, which is deleted here.
+    pub fn follow_servers(&self) {
+        let Some(feed) = &self.forwarder.feed else { return };
+        if let Err(error) = self.forwarder.raft.delete_log() {
+            let error = &error as &dyn std::error::Error;
+            warn!(error, "could not delete this client agent's former copy of the registry; it contains secrets");
+        }
+        tokio::spawn(run(self.clone(), feed.clone(), self.shared.stop.clone()));
+    }
+
+    /// The addresses of the servers that are up, or of all known ones before gossip has found any. Without the leader, which
+    /// has other work, if there are others to choose from.
+    pub(crate) fn servers_up(&self) -> Vec<SocketAddr> {
+        let members = self.members();
+        let up = members.iter().filter(|member| Member::is_up(member) && member.info.is_server());
+        let mut up: Vec<SocketAddr> = up.map(|member| member.info.rpc).collect();
+        if up.len() > 2 {
+            let leader = self.forwarder.remote_leader().map(|leader| leader.address);
+            up.retain(|address| Some(*address) != leader);
+        }
+        if !up.is_empty() {
+            return up;
+        }
+        self.status.borrow().voters.iter().filter_map(|voter| self.forwarder.client.addresses.of(voter)).collect()
+    }
+
+    /// Includes a token in this node's excerpt of the registry, if it exists. Without a leader, this does not return.
+    pub async fn learn_token(&self, token: &Secret) {
+        if let Some(feed) = &self.forwarder.feed {
+            feed.learn(self, token).await;
+        }
+    }
+
+    /// Has a server answer an HTTP request that changes nothing. The answer is not older than earlier ones.
+    ///
+    /// # Errors
+    /// [`Error::NoLeader`] if the server cannot be reached or is not ready. The next attempt asks another one.
+    pub async fn ask_server_over_http(
+        &self,
+        mut request: Request<Bytes>,
+        timeout: Duration,
+    ) -> Result<Response<Bytes>, Error> {
+        let server = self.server().ok_or(Error::NoLeader)?;
+        let shown = self.forwarder.shown.load(Ordering::Relaxed);
+        request.headers_mut().insert(LOG_INDEX, HeaderValue::from(shown));
+        match self.forwarder.client.ask_over_http(server, request, timeout).await {
+            Ok(mut response) => {
+                // Without the index, the server was not ready to answer.
+                let index = response.headers_mut().remove(LOG_INDEX).ok_or(Error::NoLeader)?;
+                let index = index.to_str().ok().and_then(|index| index.parse().ok()).unwrap_or(0);
+                self.forwarder.shown.fetch_max(index, Ordering::Relaxed);
+                Ok(response)
+            }
+            Err(error) => Err(self.left(server, &error)),
+        }
+    }
+
+    /// Has a server answer a question about a name, with the permissions of a token.
+    ///
+    /// # Errors
+    /// [`Error::NoLeader`] if the server cannot be reached. The next attempt asks another one.
+    pub async fn look_up(&self, token: &Secret, question: &[u8]) -> Result<Bytes, Error> {
+        let server = self.server().ok_or(Error::NoLeader)?;
+        let client = &self.forwarder.client;
+        let answer = client.ask(server, "/internal/lookup", Some(token), encode(&question), LOOKUP_MAX).await;
+        answer.map_err(|error| self.left(server, &error))
+    }
+
+    fn server(&self) -> Option<SocketAddr> {
+        self.forwarder.feed.as_ref()?.servers.choose(&self.servers_up(), Instant::now())
+    }
+
+    fn left(&self, server: SocketAddr, error: &RpcError) -> Error {
+        debug!(%server, error = error as &dyn std::error::Error, "a server did not answer; asking another one");
+        if let Some(feed) = &self.forwarder.feed {
+            feed.servers.failed(server, Instant::now());
+        }
+        Error::NoLeader
+    }
+}

@@ -1,0 +1,40 @@
+//! The messages by which a client agent keeps its excerpt of the registry current.
+
+use std::time::Duration;
+
+use callboard_proto::acl::rows::SecretHash;
+use serde::{Deserialize, Serialize};
+
+use crate::rpc::InitialVoter;
+
+/// Asks for the excerpt of the agent that sends it. It is answered when something differs from `seen`, or after `wait`.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(crate) struct ExcerptRequest {
+    /// The tokens that the agent and its clients use.
+    pub(super) tokens: Vec<SecretHash>,
+    pub(super) seen: Seen,
+    pub(super) wait: Duration,
+}
+
+/// What an agent knows.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Seen {
+    /// The log index of its state. A server that is behind catches up before it answers.
+    pub(super) log_index: u64,
+    /// The digest of its excerpt; 0 if it has none.
+    pub(super) digest: u64,
+    pub(super) term: u64,
+    /// The leader's identity in the Raft log; 0 if it knows none.
+    pub(super) leader: u64,
+}
+
+/// The answer of a server.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct ExcerptResponse {
+    pub(super) seen: Seen,
+    pub(super) voters: Vec<InitialVoter>,
+    /// The time since the server's last contact with the leader.
+    pub(super) silence: Duration,
+    /// The encoded rows; `None` if the agent has them.
+    pub(super) rows: Option<Vec<u8>>,
+}

@@ -1,0 +1,70 @@
+//! What a client agent knows of its excerpt of the registry, and what it needs next. `feed` asks servers for it.
+
+use std::collections::VecDeque;
+use std::path::PathBuf;
+use std::sync::atomic::AtomicBool;
+
+use callboard_consensus::Peer;
+use callboard_proto::acl::rows::SecretHash;
+use parking_lot::Mutex;
+use tokio::sync::watch;
+
+use super::message::Seen;
+use super::servers::Servers;
+use super::stored::Stored;
+
+/// The most tokens of clients that are remembered; beyond it the oldest one is asked for again when it is used.
+pub(super) const TOKENS_MAX: usize = 1024;
+
+/// The excerpt's state.
+pub(crate) struct Feed {
+    pub(super) servers: Servers,
+    pub(super) tokens: Mutex<Tokens>,
+    pub(super) latest: Mutex<Latest>,
+    /// The log index that the agent has to show.
+    pub(super) wanted: watch::Sender<u64>,
+    /// What to store for the next start.
+    pub(super) stored: watch::Sender<Stored>,
+    pub(super) data_dir: Option<PathBuf>,
+    /// Whether the cluster has access control, as far as is known.
+    pub(super) guarded: AtomicBool,
+}
+
+/// The tokens that clients used.
+#[derive(Default)]
+pub(super) struct Tokens {
+    pub(super) used: VecDeque<SecretHash>,
+    /// Increases with each new one.
+    pub(super) version: u64,
+}
+
+#[derive(Default)]
+pub(super) struct Latest {
+    pub(super) seen: Seen,
+    /// The version of the tokens that the excerpt includes.
+    pub(super) tokens: u64,
+    pub(super) voters: Vec<Peer>,
+}
+
+impl Feed {
+    pub(crate) fn new(data_dir: Option<PathBuf>, stored: Option<&Stored>) -> Feed {
+        Feed {
+            servers: Servers::default(),
+            tokens: Mutex::default(),
+            latest: Mutex::default(),
+            wanted: watch::Sender::new(0),
+            stored: watch::Sender::new(stored.cloned().unwrap_or_default()),
+            data_dir,
+            guarded: AtomicBool::new(stored.is_some_and(|stored| stored.guarded)),
+        }
+    }
+
+    /// Has the agent show the effect of the log up to an index as soon as possible.
+    pub(crate) fn want(&self, log_index: u64) {
+        self.wanted.send_if_modified(|wanted| {
+            let is_later = log_index > *wanted;
+            *wanted = log_index.max(*wanted);
+            is_later
+        });
+    }
+}

@@ -1,0 +1,27 @@
+//! Which commands the other members can read. A command of a later release stops the members that do not know it, so it is
+//! written only when every node that receives the log knows it.
+
+use std::time::Duration;
+
+use crate::handle::Cluster;
+
+/// How often the statements of members are looked at while one is missing.
+const LOOK: Duration = Duration::from_millis(50);
+
+impl Cluster {
+    /// Whether every node that receives the log reads the commands with this number; see
+    /// [`NEWEST_COMMANDS`](callboard_registry::NEWEST_COMMANDS). The statement of a new member may follow within `patience`.
+    pub async fn all_read(&self, commands: u32, patience: Duration) -> bool {
+        let reads = |id| self.gossip().statement(id).map_or(0, |statement| statement.reads) >= commands;
+        let waited = tokio::time::timeout(patience, async {
+            loop {
+                let status = self.status();
+                if status.voters.iter().chain(&status.learners).all(|peer| reads(peer.id)) {
+                    return;
+                }
+                tokio::time::sleep(LOOK).await;
+            }
+        });
+        waited.await.is_ok()
+    }
+}

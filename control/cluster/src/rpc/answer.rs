@@ -1,0 +1,325 @@
+//! Answers the internal requests of other control nodes, as far as the caller's role allows.
+//!
+//! Bodies, their pauses and their times are bounded. A malformed message gets an error response; no input stops the node.
+
+use std::time::Duration;
+
+use bytes::{Buf as _, Bytes, BytesMut};
+use callboard_consensus::{Raft, Rpc};
+use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
+use http_body_util::{BodyExt as _, Either, Full, LengthLimitError, Limited};
+use hyper::body::Incoming;
+
+use super::caller::{Caller, Role};
+use super::refusals::Refusals;
+use super::wire::{
+    AGENT, CommittedWrite, LOG_INDEX, LeaderRequest, LeaderResponse, NO_QUORUM, PARTIES, Parties, ReadGuarantee,
+    RequestError, TOKEN, decode, encode,
+};
+use crate::access_control::Agent;
+use crate::acl::Secret;
+use crate::handle::Cluster;
+use crate::identity::node_uuid;
+use crate::leader_forwarding::Leader;
+use crate::{log_entry, observer};
+
+/// The longest body of any message except a checkpoint, in bytes: a log entry has at most 4 MiB.
+const BODY_MAX: usize = 16 << 20;
+/// The longest header of a checkpoint, in bytes.
+const HEAD_MAX: usize = 64 << 10;
+/// How long a body may stall.
+const BODY_IDLE_MAX: Duration = Duration::from_secs(30);
+/// How long a body may take, except that of a checkpoint.
+const BODY_TIME_MAX: Duration = Duration::from_secs(60);
+
+/// The beginning of the paths of HTTP requests that clients sent to an agent.
+const HTTP: &str = "/internal/http/";
+
+type Answer = Result<Vec<u8>, (StatusCode, String)>;
+
+/// The beginning of the paths of xDS streams.
+const XDS: &str = "/envoy.service.discovery.v3.";
+
+/// A response: whole, or a stream.
+pub(super) type Body = Either<Full<Bytes>, tonic::body::Body>;
+
+/// Answers a request. A refusal is logged.
+pub(super) async fn handle(
+    cluster: &Cluster,
+    caller: &Caller,
+    refusals: &Refusals,
+    request: Request<Incoming>,
+) -> Response<Body> {
+    let path = request.uri().path().to_owned();
+    if path.starts_with(HTTP) {
+        return answer_http(cluster, caller, request).await.map(Either::Left);
+    }
+    if let Some(streams) = cluster.shared.stream_handler.get().filter(|_| path.starts_with(XDS)) {
+        return streams(request).await.map(Either::Right);
+    }
+    let (status, body) = match answer(cluster, caller, request).await {
+        Ok(body) => (StatusCode::OK, body),
+        Err((status, text)) => {
+            if status.is_client_error() {
+                refusals.log(caller.address, status.as_str(), &format!("{path}: {text}"));
+            }
+            (status, text.into_bytes())
+        }
+    };
+    let mut response = Response::new(Either::Left(Full::new(Bytes::from(body))));
+    *response.status_mut() = status;
+    response
+}
+
+/// Answers a request that a client sent to an agent, by the rules for HTTP requests.
+async fn answer_http(cluster: &Cluster, caller: &Caller, request: Request<Incoming>) -> Response<Full<Bytes>> {
+    let Some(access) = cluster.access_control() else {
+        let mut response = Response::new(Full::from("this node is starting"));
+        *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
+        return response;
+    };
+    let agent = agent_of(caller, request.headers()).unwrap_or_default();
+    // What the agent has shown its clients.
+    let shown = request.headers().get(LOG_INDEX).and_then(|index| index.to_str().ok()?.parse().ok());
+    if !cluster.forwarder.catches_up(shown.unwrap_or(0)).await {
+        let mut response = Response::new(Full::from("this server is behind"));
+        *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
+        return response;
+    }
+    let mut response = access.answer(agent, request).await;
+    // The leader's own log index is newer than its status; a follower has waited for its effect.
+    let index = cluster.log_index().await.unwrap_or(0).max(cluster.status().applied);
+    response.headers_mut().insert(LOG_INDEX, HeaderValue::from(index));
+    response.map(Full::new)
+}
+
+/// The client agent that sent a request; `None` for a server.
+fn agent_of(caller: &Caller, headers: &HeaderMap) -> Option<Agent> {
+    let text =
+        |name| headers.get(name).map(|value: &HeaderValue| String::from_utf8_lossy(value.as_bytes()).into_owned());
+    let name = text(AGENT);
+    let is_agent = name.is_some() || caller.role == Role::Agent;
+    is_agent.then(|| Agent { name: name.unwrap_or_default(), token: text(TOKEN).map(|token| Secret::new(&token)) })
+}
+
+async fn answer(cluster: &Cluster, caller: &Caller, request: Request<Incoming>) -> Answer {
+    if request.method() != Method::POST {
+        return Err((StatusCode::METHOD_NOT_ALLOWED, "the method must be POST".to_owned()));
+    }
+    let agent = agent_of(caller, request.headers());
+    if is_for_servers(request.uri().path()) {
+        if cluster.observes() {
+            return Err((StatusCode::CONFLICT, "this client agent keeps no copy of the log".to_owned()));
+        }
+        check_parties(cluster, request.headers())?;
+    }
+    let has_quorum = !request.headers().contains_key(NO_QUORUM);
+    let (parts, body) = request.into_parts();
+    let path = parts.uri.path();
+    if caller.role == Role::Agent && is_for_servers(path) {
+        return Err(servers_only(path));
+    }
+    if path == "/internal/checkpoint" {
+        return receive_checkpoint(&cluster.forwarder.raft, body).await;
+    }
+    let body = read_body(body).await?;
+    if let Some(name) = path.strip_prefix("/internal/raft/") {
+        let rpc = Rpc::ALL.into_iter().find(|rpc| rpc.name() == name);
+        let rpc = rpc.ok_or_else(|| (StatusCode::NOT_FOUND, format!("unknown Raft message {name:?}")))?;
+        if matches!(rpc, Rpc::Append | Rpc::Heartbeat) && has_quorum {
+            cluster.forwarder.contact.record();
+        }
+        return cluster.forwarder.raft.answer(rpc, &body).await.map_err(|error| failed(&error));
+    }
+    if let Some(term) = path.strip_prefix("/internal/write/") {
+        let term = term.parse().map_err(|_| malformed(format!("the term {term:?} is not a number")))?;
+        return write(cluster, agent, body, Some(term)).await;
+    }
+    match path {
+        "/internal/propose" => write(cluster, agent, body, None).await,
+        "/internal/barrier" => {
+            let guarantee = decode::<ReadGuarantee>(&body).map_err(malformed)?;
+            Ok(encode(
+                &cluster
+                    .forwarder
+                    .raft
+                    .read_barrier(guarantee.into())
+                    .await
+                    .map_err(|error| RequestError::from(&error)),
+            ))
+        }
+        "/internal/errand" | "/internal/presence" => {
+            let request: LeaderRequest = decode(&body).map_err(malformed)?;
+            if caller.role == Role::Agent && !cluster.is_for_agents(&request) {
+                return Err(servers_only("this request"));
+            }
+            if let Some(Err(error)) = agent.map(|agent| cluster.permit_request(&agent, &request)) {
+                return Ok(encode(&Err::<LeaderResponse, _>(error)));
+            }
+            Ok(encode(&cluster.execute(request).await))
+        }
+        "/internal/begin" => {
+            let voters = decode(&body).map_err(malformed)?;
+            Ok(encode(&cluster.promise_bootstrap(voters)))
+        }
+        "/internal/excerpt" => {
+            let request = decode(&body).map_err(malformed)?;
+            let name = agent.unwrap_or_default().name;
+            let members = cluster.members();
+            let member = members.get(&name).filter(|member| !member.info.is_server());
+            let Some(member) = member else {
+                let unknown = RequestError::Retry(format!("no client agent {name:?} is a member yet"));
+                return Ok(encode(&Err::<Vec<u8>, _>(unknown)));
+            };
+            Ok(encode(&observer::answer(cluster, &member.name, request).await))
+        }
+        "/internal/lookup" => {
+            let starting = || (StatusCode::SERVICE_UNAVAILABLE, "this node is starting".to_owned());
+            let look_up = cluster.shared.name_lookup.get().ok_or_else(starting)?;
+            let question: Vec<u8> = decode(&body).map_err(malformed)?;
+            look_up(cluster.registry(), &agent.unwrap_or_default(), &question).map_err(malformed)
+        }
+        "/internal/access" => {
+            decode::<()>(&body).map_err(malformed)?;
+            let starting = || (StatusCode::SERVICE_UNAVAILABLE, "this node is starting".to_owned());
+            Ok(encode(&cluster.access_control().ok_or_else(starting)?.rules()))
+        }
+        "/internal/gossip" => {
+            decode::<()>(&body).map_err(malformed)?;
+            Ok(encode(&cluster.gossip_address()))
+        }
+        _ => Err((StatusCode::NOT_FOUND, format!("unknown path {path:?}"))),
+    }
+}
+
+/// Refuses a Raft message for another server, from another cluster, or from or to a server whose data is outdated. The
+/// members in the log of this node belong to its cluster, whatever id they state.
+fn check_parties(cluster: &Cluster, headers: &HeaderMap) -> Result<(), (StatusCode, String)> {
+    let Some(parties) = headers.get(PARTIES).and_then(Parties::read) else { return Ok(()) };
+    if parties.to != cluster.node_id() {
+        let (wanted, own) = (node_uuid(parties.to), node_uuid(cluster.node_id()));
+        let reason = format!("the message is for server {wanted}, which had this address; this one is {own}");
+        return Err((StatusCode::MISDIRECTED_REQUEST, reason));
+    }
+    cluster.check_data(&parties).map_err(|reason| (StatusCode::CONFLICT, reason))?;
+    let own = cluster.id();
+    if own.is_empty() || parties.cluster.is_empty() || own == parties.cluster {
+        return Ok(());
+    }
+    let status = cluster.status.borrow();
+    let is_member = status.voters.iter().chain(&status.learners).any(|peer| peer.id == parties.from);
+    let reason = || format!("the sender belongs to the cluster {}, this server to {own}", parties.cluster);
+    if is_member { Ok(()) } else { Err((StatusCode::CONFLICT, reason())) }
+}
+
+fn malformed(reason: String) -> (StatusCode, String) {
+    (StatusCode::BAD_REQUEST, reason)
+}
+
+/// Writes a log entry, if this node leads, and in the given term if there is one.
+async fn write(cluster: &Cluster, agent: Option<Agent>, entry: Bytes, term: Option<u64>) -> Answer {
+    // Bytes that this node cannot apply would have no effect, or would stop it.
+    let batch = log_entry::decode(&entry).map_err(|error| malformed(error.to_string()))?;
+    if let Some(Err(error)) = agent.map(|agent| cluster.permit(&agent, &batch)) {
+        return Ok(encode(&Err::<CommittedWrite, _>(error)));
+    }
+    let written = match cluster.forwarder.leader() {
+        Leader::Local(now) if term.is_none_or(|term| term == now) => {
+            cluster.forwarder.propose(entry.to_vec(), now).await.map_err(|error| RequestError::from(&error))
+        }
+        _ => Err(RequestError::Retry("this node is not the leader".to_owned())),
+    };
+    Ok(encode(&written))
+}
+
+/// Whether only servers may send a message: those that decide what is in the log.
+fn is_for_servers(path: &str) -> bool {
+    path.starts_with("/internal/raft/") || matches!(path, "/internal/checkpoint" | "/internal/begin")
+}
+
+fn servers_only(what: &str) -> (StatusCode, String) {
+    (StatusCode::FORBIDDEN, format!("{what} is for servers, and the caller's certificate is not that of a server"))
+}
+
+fn failed(error: &callboard_consensus::Error) -> (StatusCode, String) {
+    let status = match error {
+        callboard_consensus::Error::Malformed { .. } => StatusCode::BAD_REQUEST,
+        _ => StatusCode::SERVICE_UNAVAILABLE,
+    };
+    (status, error.to_string())
+}
+
+/// Reads a whole body, within limits on its size, its pauses and its time.
+async fn read_body(body: Incoming) -> Result<Bytes, (StatusCode, String)> {
+    let whole = tokio::time::timeout(BODY_TIME_MAX, read_frames(body)).await;
+    whole.unwrap_or_else(|_| Err((StatusCode::REQUEST_TIMEOUT, format!("the body took more than {BODY_TIME_MAX:?}"))))
+}
+
+async fn read_frames(body: Incoming) -> Result<Bytes, (StatusCode, String)> {
+    let mut body = Limited::new(body, BODY_MAX);
+    let mut bytes = BytesMut::new();
+    loop {
+        match tokio::time::timeout(BODY_IDLE_MAX, body.frame()).await {
+            Err(_) => return Err((StatusCode::REQUEST_TIMEOUT, "the body stopped arriving".to_owned())),
+            Ok(None) => return Ok(bytes.freeze()),
+            Ok(Some(Err(error))) if error.is::<LengthLimitError>() => {
+                return Err((StatusCode::PAYLOAD_TOO_LARGE, format!("the body has more than {BODY_MAX} bytes")));
+            }
+            Ok(Some(Err(error))) => return Err((StatusCode::BAD_REQUEST, error.to_string())),
+            Ok(Some(Ok(frame))) => {
+                if let Ok(data) = frame.into_data() {
+                    bytes.extend_from_slice(&data);
+                }
+            }
+        }
+    }
+}
+
+/// Receives a checkpoint: the length of its header, the header, the length of the data, the data.
+async fn receive_checkpoint(raft: &Raft, mut body: Incoming) -> Answer {
+    let mut first = BytesMut::new();
+    let head = loop {
+        if let [a, b, c, d, rest @ ..] = &first[..] {
+            let length = u32::from_be_bytes([*a, *b, *c, *d]) as usize;
+            if length > HEAD_MAX {
+                return Err((
+                    StatusCode::PAYLOAD_TOO_LARGE,
+                    format!("the header has {length} bytes, the limit is {HEAD_MAX}"),
+                ));
+            }
+            if rest.len() >= length + 8 {
+                first.advance(4);
+                break first.split_to(length);
+            }
+        }
+        first.extend_from_slice(&next_data(&mut body).await?.ok_or_else(truncated)?);
+    };
+    let total = first.get_u64();
+    let mut receiver = raft.receive_checkpoint(&head, total).map_err(|error| failed(&error))?;
+    if !first.is_empty() {
+        receiver = receiver.write(first.freeze()).await.map_err(|error| failed(&error))?;
+    }
+    while let Some(bytes) = next_data(&mut body).await? {
+        receiver = receiver.write(bytes).await.map_err(|error| failed(&error))?;
+    }
+    receiver.finish().await.map_err(|error| failed(&error))
+}
+
+fn truncated() -> (StatusCode, String) {
+    (StatusCode::BAD_REQUEST, "the checkpoint ends within its header".to_owned())
+}
+
+async fn next_data(body: &mut Incoming) -> Result<Option<Bytes>, (StatusCode, String)> {
+    loop {
+        match tokio::time::timeout(BODY_IDLE_MAX, body.frame()).await {
+            Err(_) => return Err((StatusCode::REQUEST_TIMEOUT, "the checkpoint stopped arriving".to_owned())),
+            Ok(None) => return Ok(None),
+            Ok(Some(Err(error))) => return Err((StatusCode::BAD_REQUEST, error.to_string())),
+            Ok(Some(Ok(frame))) => {
+                if let Ok(data) = frame.into_data() {
+                    return Ok(Some(data));
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,434 @@
+//! Sends internal requests to other control nodes over pooled HTTP/1.1 connections, each with a deadline.
+//!
+//! The pool is separate per address and lane, so that Raft heartbeats never wait behind log entries. A request that was
+//! not sent because a pooled connection had been closed is sent again on a new one. Nothing else is retried here,
+//! because only the caller knows which requests are safe to repeat.
+
+use std::collections::HashMap;
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use bytes::Bytes;
+use callboard_consensus::transport::BoxFuture;
+use callboard_consensus::{CheckpointReader, Leadership, Peer, Role, Rpc, Status, Transport, Unreachable};
+use callboard_proto::NodeName;
+use http::header::HOST;
+use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
+use http_body::Frame;
+use http_body_util::{BodyExt, Full, Limited, StreamBody};
+use parking_lot::{Mutex, RwLock};
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use super::connections::Connections;
+use super::pooled::{Body, PooledConnection};
+use super::refusals::Refusals;
+use super::tls::{RpcTls, connect};
+use super::wire::{AGENT, NO_QUORUM, PARTIES, Parties, TOKEN};
+use crate::acl::Secret;
+use crate::gossip::Gossip;
+use crate::sockets::{Dialer, Stream};
+
+/// How long connecting may take, TLS included.
+const CONNECT_MAX: Duration = Duration::from_secs(1);
+/// The longest response, in bytes.
+pub(super) const RESPONSE_MAX: usize = 64 << 20;
+/// The most idle connections per address and lane.
+const IDLE_MAX: usize = 8;
+/// How long a checkpoint transfer may stall.
+const STALL_MAX: Duration = Duration::from_secs(30);
+
+/// The idle connections.
+type Idle = HashMap<(SocketAddr, Lane), Vec<PooledConnection>>;
+
+/// The purpose of a connection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) enum Lane {
+    /// A type of Raft message to a server.
+    Raft(Rpc),
+    /// A type of Raft message to a client agent, whose certificate does not have the servers' name.
+    RaftToAgent(Rpc),
+    /// Checkpoints for client agents.
+    CheckpointToAgent,
+    /// Everything else.
+    General,
+}
+
+/// Why a request has no response.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum RpcError {
+    /// The request was not sent.
+    #[error("connecting to {to} failed: {reason}")]
+    NotSent { to: SocketAddr, reason: String },
+    /// The other node runs a release that does not know the request. Nothing happened.
+    #[error("{to} does not know the request; upgrade it")]
+    UnknownPath { to: SocketAddr },
+    /// The other node refused the request. Nothing happened.
+    #[error("{to} refused the request: {reason}")]
+    Refused { to: SocketAddr, reason: String },
+    /// The other node may have received the request.
+    #[error("no response from {to}: {reason}")]
+    NoResponse { to: SocketAddr, reason: String },
+}
+
+impl Lane {
+    fn is_to_agent(self) -> bool {
+        matches!(self, Lane::RaftToAgent(_) | Lane::CheckpointToAgent)
+    }
+}
+
+/// Where a Raft member is according to gossip.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct PeerAddress {
+    pub(crate) address: SocketAddr,
+    /// Whether it is a client agent, which never votes.
+    pub(crate) is_agent: bool,
+}
+
+/// The addresses of the Raft members according to gossip, which are newer than those in the Raft log.
+#[derive(Clone, Default)]
+pub(crate) struct PeerAddresses {
+    by_id: Arc<RwLock<HashMap<u64, PeerAddress>>>,
+}
+
+impl PeerAddresses {
+    /// Replaces all addresses.
+    pub(crate) fn set(&self, addresses: HashMap<u64, PeerAddress>) {
+        *self.by_id.write() = addresses;
+    }
+
+    /// The address of a member.
+    pub(crate) fn of(&self, peer: &Peer) -> Option<SocketAddr> {
+        let known = self.by_id.read().get(&peer.id).map(|known| known.address);
+        known.or_else(|| peer.address.parse().ok())
+    }
+
+    /// Whether a member is a client agent. An unknown one counts as a server, whose certificate is verified fully.
+    fn is_agent(&self, peer: &Peer) -> bool {
+        self.by_id.read().get(&peer.id).is_some_and(|known| known.is_agent)
+    }
+}
+
+/// The client; clones share its connections.
+#[derive(Clone)]
+pub(crate) struct RpcClient {
+    pub(crate) addresses: PeerAddresses,
+    idle: Arc<Mutex<Idle>>,
+    dialer: Arc<dyn Dialer>,
+    tls: Option<RpcTls>,
+    /// The connections of a client agent that carry many requests at a time.
+    pub(super) multiplexed: Connections,
+    /// The name of this node, if it is a client agent.
+    pub(super) agent: Option<HeaderValue>,
+    /// Whether this node leads; unset until the consensus engine runs.
+    leadership: Arc<OnceLock<watch::Receiver<Leadership>>>,
+    /// The state of this node, and what members state; unset until gossip runs.
+    identity: Arc<OnceLock<(watch::Receiver<Status>, Gossip)>>,
+    refusals: Arc<Refusals>,
+}
+
+impl RpcClient {
+    pub(crate) fn new(dialer: Arc<dyn Dialer>, tls: Option<RpcTls>) -> RpcClient {
+        RpcClient {
+            addresses: PeerAddresses::default(),
+            dialer,
+            idle: Arc::default(),
+            tls,
+            multiplexed: Connections::default(),
+            agent: None,
+            leadership: Arc::default(),
+            identity: Arc::default(),
+            refusals: Arc::default(),
+        }
+    }
+
+    /// States in every request that it comes from a client agent.
+    pub(crate) fn of_agent(self, name: &NodeName) -> RpcClient {
+        // A name has no control characters, so it fits into a header.
+        RpcClient { agent: HeaderValue::from_bytes(name.as_str().as_bytes()).ok(), ..self }
+    }
+
+    /// States from now on in Raft messages whether this node leads without contact to a quorum. Called once.
+    pub(crate) fn state_quorum(&self, leadership: watch::Receiver<Leadership>) {
+        let _ = self.leadership.set(leadership);
+    }
+
+    /// Names this node and its cluster from now on in Raft messages. Called once.
+    pub(crate) fn state_identity(&self, status: watch::Receiver<Status>, gossip: Gossip) {
+        let _ = self.identity.set((status, gossip));
+    }
+
+    /// Names the sender, the receiver and the cluster of a Raft message.
+    fn address<B>(&self, request: &mut Request<B>, to: &Peer) {
+        let Some((status, gossip)) = self.identity.get() else { return };
+        let (from, last, acknowledged) = {
+            let status = status.borrow();
+            // What a leader has committed is never removed from the end of a log that had it.
+            let acknowledged = status.matched.get(&to.id).map_or(0, |matched| status.committed.min(*matched));
+            (status.node_id, status.last_index(), acknowledged)
+        };
+        let cluster = gossip.statement(from).map(|statement| statement.cluster).unwrap_or_default();
+        let receiver_kept = gossip.statement(to.id).map_or(0, |statement| statement.kept).max(acknowledged);
+        let parties = Parties { from, to: to.id, cluster, last, receiver_kept };
+        if let Some(parties) = parties.header() {
+            request.headers_mut().insert(PARTIES, parties);
+        }
+    }
+
+    /// Logs that another node refused a Raft message.
+    fn refused(&self, error: &RpcError) -> Unreachable {
+        if let RpcError::Refused { to, reason } = error {
+            self.refusals.log_by(to.ip(), reason);
+        }
+        Unreachable(error.to_string())
+    }
+
+    /// The engine remains leader without a quorum; the node's leadership then says that it stands for election.
+    fn lacks_quorum(&self, rpc: Rpc) -> bool {
+        let leads = matches!(rpc, Rpc::Append | Rpc::Heartbeat);
+        leads && self.leadership.get().is_some_and(|now| now.borrow().role == Role::Candidate)
+    }
+
+    /// Sends a message and returns the body of a successful response.
+    pub(crate) async fn call(
+        &self,
+        to: SocketAddr,
+        lane: Lane,
+        path: &str,
+        body: Vec<u8>,
+        timeout: Duration,
+    ) -> Result<Bytes, RpcError> {
+        let request = message(to, path, Bytes::from(body))?;
+        successful(to, self.request(to, lane, request, timeout).await?)
+    }
+
+    /// As [`Self::call`], with the token that the other node checks.
+    pub(crate) async fn call_for(
+        &self,
+        token: Option<&Secret>,
+        to: SocketAddr,
+        path: &str,
+        body: Vec<u8>,
+        timeout: Duration,
+    ) -> Result<Bytes, RpcError> {
+        let mut request = message(to, path, Bytes::from(body))?;
+        add_token(to, token, request.headers_mut())?;
+        successful(to, self.request(to, Lane::General, request, timeout).await?)
+    }
+
+    /// Sends a request and returns the response, whatever its status.
+    pub(crate) async fn request(
+        &self,
+        to: SocketAddr,
+        lane: Lane,
+        request: Request<Bytes>,
+        timeout: Duration,
+    ) -> Result<Response<Bytes>, RpcError> {
+        let deadline = Instant::now() + timeout;
+        let reused = self.idle.lock().get_mut(&(to, lane)).and_then(Vec::pop);
+        if let Some(connection) = reused {
+            match self.exchange(connection, to, lane, request.clone().map(full), deadline).await {
+                // The other node had closed the idle connection.
+                Err(RpcError::NotSent { .. }) => {}
+                result => return result,
+            }
+        }
+        let connection = self.connect(to, lane, deadline).await?;
+        self.exchange(connection, to, lane, request.map(full), deadline).await
+    }
+
+    async fn exchange(
+        &self,
+        mut connection: PooledConnection,
+        to: SocketAddr,
+        lane: Lane,
+        mut request: Request<Body>,
+        deadline: Instant,
+    ) -> Result<Response<Bytes>, RpcError> {
+        let no_response = |reason: String| RpcError::NoResponse { to, reason };
+        if let Ok(host) = HeaderValue::try_from(to.to_string()) {
+            request.headers_mut().insert(HOST, host);
+        }
+        if let Some(agent) = &self.agent {
+            request.headers_mut().insert(AGENT, agent.clone());
+        }
+        let PooledConnection { sender, socket } = &mut connection;
+        let exchange = socket.during(async {
+            let response = sender.try_send_request(request).await.map_err(|mut error| {
+                let reason = error.error().to_string();
+                match error.take_message() {
+                    Some(_) => RpcError::NotSent { to, reason },
+                    None => no_response(reason),
+                }
+            })?;
+            let (head, body) = response.into_parts();
+            let body = Limited::new(body, RESPONSE_MAX).collect().await;
+            let body = body.map_err(|error| no_response(error.to_string()))?.to_bytes();
+            Ok((Response::from_parts(head, body), sender.ready().await.is_ok()))
+        });
+        let (response, is_open) = match tokio::time::timeout_at(deadline, exchange).await {
+            Ok(exchanged) => exchanged?,
+            Err(_) => return Err(no_response("timed out".to_owned())),
+        };
+        if is_open {
+            let mut idle = self.idle.lock();
+            let connections = idle.entry((to, lane)).or_default();
+            if connections.len() < IDLE_MAX {
+                connections.push(connection);
+            }
+        }
+        Ok(response)
+    }
+
+    /// Opens a connection.
+    pub(crate) async fn stream(
+        &self,
+        to: SocketAddr,
+        lane: Lane,
+        deadline: Instant,
+    ) -> Result<Box<dyn Stream>, RpcError> {
+        let not_sent = |reason: String| RpcError::NotSent { to, reason };
+        let deadline = deadline.min(Instant::now() + CONNECT_MAX);
+        let connecting = async {
+            let stream = self.dialer.connect(to).await?;
+            connect(self.tls.as_ref(), stream, lane.is_to_agent()).await
+        };
+        match tokio::time::timeout_at(deadline, connecting).await {
+            Ok(stream) => stream.map_err(|error| not_sent(error.to_string())),
+            Err(_) => Err(not_sent("timed out".to_owned())),
+        }
+    }
+
+    async fn connect(&self, to: SocketAddr, lane: Lane, deadline: Instant) -> Result<PooledConnection, RpcError> {
+        let stream = self.stream(to, lane, deadline).await?;
+        PooledConnection::over(stream, to).await.map_err(|error| RpcError::NotSent { to, reason: error.to_string() })
+    }
+
+    /// Closes the idle connections to all other addresses.
+    pub(crate) fn close_idle_except(&self, addresses: &[SocketAddr]) {
+        self.idle.lock().retain(|(address, _), _| addresses.contains(address));
+    }
+
+    async fn send_stream(
+        &self,
+        peer: &Peer,
+        to: SocketAddr,
+        lane: Lane,
+        head: Vec<u8>,
+        body: CheckpointReader,
+    ) -> Result<Bytes, RpcError> {
+        let connection = self.connect(to, lane, Instant::now() + CONNECT_MAX).await?;
+        let pieces = Arc::new(AtomicU64::new(0));
+        let mut first = Vec::with_capacity(12 + head.len());
+        first.extend_from_slice(&u32::try_from(head.len()).unwrap_or(u32::MAX).to_be_bytes());
+        first.extend_from_slice(&head);
+        first.extend_from_slice(&body.total().to_be_bytes());
+        let counted = pieces.clone();
+        let rest = futures_util::stream::try_unfold((Some(Bytes::from(first)), body), move |(first, mut body)| {
+            counted.fetch_add(1, Ordering::Relaxed);
+            async move {
+                let piece = match first {
+                    Some(first) => Some(first),
+                    None => body.next().await?,
+                };
+                Ok(piece.map(|piece| (Frame::data(piece), (None, body))))
+            }
+        });
+        let body = BodyExt::boxed_unsync(StreamBody::new(rest));
+        // The time limit is on progress: it restarts with every piece that is sent, and once more for the response.
+        let unlimited = Instant::now() + Duration::from_secs(24 * 3600);
+        let mut request = message(to, "/internal/checkpoint", body)?;
+        self.address(&mut request, peer);
+        let mut sent = std::pin::pin!(self.exchange(connection, to, lane, request, unlimited));
+        let mut seen = 0;
+        loop {
+            match tokio::time::timeout(STALL_MAX, sent.as_mut()).await {
+                Ok(result) => return successful(to, result?),
+                Err(_) => {
+                    let now = pieces.load(Ordering::Relaxed);
+                    if now == seen {
+                        return Err(RpcError::NoResponse { to, reason: format!("no progress for {STALL_MAX:?}") });
+                    }
+                    seen = now;
+                }
+            }
+        }
+    }
+}
+
+fn full(body: Bytes) -> Body {
+    BodyExt::boxed_unsync(Full::new(body).map_err(|never| match never {}))
+}
+
+/// Adds the token that the other node checks.
+pub(super) fn add_token(to: SocketAddr, token: Option<&Secret>, headers: &mut HeaderMap) -> Result<(), RpcError> {
+    let Some(token) = token else { return Ok(()) };
+    let token = HeaderValue::from_bytes(token.reveal().as_bytes());
+    let token = token.map_err(|error| RpcError::NotSent { to, reason: format!("the token: {error}") })?;
+    headers.insert(TOKEN, token);
+    Ok(())
+}
+
+pub(super) fn message<B>(to: SocketAddr, path: &str, body: B) -> Result<Request<B>, RpcError> {
+    let request = Request::builder().method(Method::POST).uri(path).body(body);
+    request.map_err(|error| RpcError::NotSent { to, reason: error.to_string() })
+}
+
+/// The body of a successful response.
+pub(super) fn successful(to: SocketAddr, response: Response<Bytes>) -> Result<Bytes, RpcError> {
+    let (status, body) = (response.status(), response.into_body());
+    match status {
+        StatusCode::OK => Ok(body),
+        StatusCode::NOT_FOUND => Err(RpcError::UnknownPath { to }),
+        status => {
+            let reason = format!("{status} {}", String::from_utf8_lossy(&body[..body.len().min(512)]));
+            let refused = status.is_client_error();
+            Err(if refused { RpcError::Refused { to, reason } } else { RpcError::NoResponse { to, reason } })
+        }
+    }
+}
+
+impl Transport for RpcClient {
+    fn call<'a>(
+        &'a self,
+        to: &'a Peer,
+        rpc: Rpc,
+        body: Vec<u8>,
+        timeout: Duration,
+    ) -> BoxFuture<'a, Result<Vec<u8>, Unreachable>> {
+        Box::pin(async move {
+            let address = self.addresses.of(to).ok_or_else(|| no_address(to))?;
+            let path = format!("/internal/raft/{}", rpc.name());
+            let lane = if self.addresses.is_agent(to) { Lane::RaftToAgent(rpc) } else { Lane::Raft(rpc) };
+            let sent = async {
+                let mut request = message(address, &path, Bytes::from(body))?;
+                self.address(&mut request, to);
+                if self.lacks_quorum(rpc) {
+                    request.headers_mut().insert(NO_QUORUM, HeaderValue::from_static("true"));
+                }
+                successful(address, self.request(address, lane, request, timeout).await?)
+            };
+            sent.await.map(|body| body.to_vec()).map_err(|error: RpcError| self.refused(&error))
+        })
+    }
+
+    fn send_checkpoint<'a>(
+        &'a self,
+        to: &'a Peer,
+        head: Vec<u8>,
+        body: CheckpointReader,
+    ) -> BoxFuture<'a, Result<Vec<u8>, Unreachable>> {
+        Box::pin(async move {
+            let address = self.addresses.of(to).ok_or_else(|| no_address(to))?;
+            let lane = if self.addresses.is_agent(to) { Lane::CheckpointToAgent } else { Lane::General };
+            let response = self.send_stream(to, address, lane, head, body).await;
+            response.map(|body| body.to_vec()).map_err(|error| self.refused(&error))
+        })
+    }
+}
+
+fn no_address(peer: &Peer) -> Unreachable {
+    Unreachable(format!("invalid address {:?} of node {:016x}", peer.address, peer.id))
+}

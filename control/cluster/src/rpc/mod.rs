@@ -1,0 +1,46 @@
+//! Internal requests between control nodes: HTTP with postcard bodies, on a port of their own. Servers use HTTP/1.1, so that
+//! heartbeats never wait behind log entries; client agents HTTP/2, so that many requests share a connection.
+//!
+//! | Path | Content | Who may send it |
+//! | --- | --- | --- |
+//! | `/internal/raft/…` | a Raft message | servers |
+//! | `/internal/checkpoint` | a whole registry state, streamed | servers |
+//! | `/internal/begin` | the promise to start a cluster with a list of servers and no other | servers |
+//! | `/internal/write/…` | a log entry for the leader of a term to write | servers and client agents |
+//! | `/internal/propose` | the same for any term; release 0.3.0 sends it | servers and client agents |
+//! | `/internal/barrier` | the log index that a read must wait for | servers and client agents |
+//! | `/internal/errand` | a request that only the leader can execute | servers; client agents for their own checks |
+//! | `/internal/presence` | the same, for requests that concern a presence | as above |
+//! | `/internal/excerpt` | what a client agent knows of the registry | client agents |
+//! | `/internal/lookup` | a DNS name that a client looks up at an agent | client agents |
+//! | `/internal/access` | the access control settings of a node | servers and client agents |
+//! | `/internal/http/…` | an HTTP request that a client sent to an agent | client agents |
+//! | `/envoy.service.discovery.v3.…` | an xDS stream that a client opened at an agent | client agents |
+//! | `/internal/gossip` | the gossip address of a node | servers and client agents |
+//!
+//! With TLS and `verify_server_hostname`, a server is a caller whose certificate has the servers' name. Otherwise nothing
+//! tells servers and client agents apart, except that a client agent says what it is. With access control, the writes of
+//! client agents are checked by the token that comes with them.
+
+/// An open connection to another node.
+pub(crate) type Connection = Box<dyn crate::sockets::Stream>;
+
+mod answer;
+mod caller;
+mod client;
+mod connections;
+mod convert;
+mod multiplexed;
+mod pooled;
+mod refusals;
+mod serve;
+mod tls;
+mod wire;
+
+pub(crate) use client::{Lane, PeerAddress, RpcClient, RpcError};
+pub(crate) use serve::serve;
+pub use tls::RpcTls;
+pub(crate) use wire::{
+    CommittedWrite, InitialVoter, LOG_INDEX, LeaderRequest, LeaderResponse, LeaderResult, Parties, ReadGuarantee,
+    RequestError, decode, encode,
+};

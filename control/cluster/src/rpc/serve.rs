@@ -1,0 +1,119 @@
+//! The server for internal requests of other control nodes: accepts connections, limits them, and finds out by the
+//! certificate what the caller may ask for.
+
+use std::convert::Infallible;
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper_util::server::conn::auto;
+use tokio::sync::Semaphore;
+use tokio_util::sync::CancellationToken;
+use tracing::{debug, warn};
+
+use super::answer::handle;
+use super::caller::Caller;
+use super::refusals::Refusals;
+use super::tls::{RpcTls, accept};
+use crate::client_connections::ClientConnections;
+use crate::handle::Cluster;
+use crate::sockets::{Listener, Stream};
+
+/// The most connections at a time; further ones wait.
+const CONNECTIONS_MAX: usize = 4096;
+/// How long a connection may be idle.
+const IDLE_MAX: Duration = Duration::from_secs(120);
+
+/// The most concurrent requests on a connection of a client agent, blocked reads included.
+const REQUESTS_MAX: u32 = 8192;
+
+/// What all connections share.
+struct Service {
+    cluster: Cluster,
+    tls: Option<RpcTls>,
+    refusals: Refusals,
+}
+
+/// Serves until stopped. An address may have `per_address` connections; further ones are closed.
+pub(crate) async fn serve(
+    cluster: Cluster,
+    listener: Box<dyn Listener>,
+    tls: Option<RpcTls>,
+    per_address: usize,
+    stop: CancellationToken,
+) {
+    let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    let clients = ClientConnections::default();
+    let service = Arc::new(Service { cluster, tls, refusals: Refusals::default() });
+    loop {
+        let Ok(permit) = permits.clone().acquire_owned().await else { return };
+        let accepted = tokio::select! {
+            () = stop.cancelled() => return,
+            accepted = listener.accept() => accepted,
+        };
+        match accepted {
+            Ok((stream, from)) => {
+                let Some(place) = clients.enter(from.ip(), per_address) else {
+                    let reason = format!("more than {per_address} connections (limits.rpc_max_conns_per_client)");
+                    service.refusals.log(from.ip(), "connections", &reason);
+                    continue;
+                };
+                let (service, stop) = (service.clone(), stop.clone());
+                tokio::spawn(async move {
+                    tokio::select! {
+                        () = connection(&service, stream, from) => {}
+                        () = stop.cancelled() => {}
+                    }
+                    drop((place, permit));
+                });
+            }
+            Err(error) => {
+                warn!(
+                    error = &error as &dyn std::error::Error,
+                    "accepting a connection from another node failed; retrying"
+                );
+                tokio::time::sleep(Duration::from_millis(50)).await;
+            }
+        }
+    }
+}
+
+async fn connection(service: &Arc<Service>, stream: Box<dyn Stream>, from: SocketAddr) {
+    let (stream, role) = match accept(service.tls.as_ref(), stream).await {
+        Ok(accepted) => accepted,
+        // The caller hung up without a word, as port scans and health checks of load balancers do.
+        Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return,
+        Err(error) => return service.refusals.log(from.ip(), "TLS", &format!("TLS handshake: {error}")),
+    };
+    let caller = Caller { address: from.ip(), role };
+    let (service, asked) = (service.clone(), Arc::new(AtomicBool::new(false)));
+    let is_used = asked.clone();
+    let answer = service_fn(move |request| {
+        asked.store(true, Ordering::Relaxed);
+        let service = service.clone();
+        async move { Ok::<_, Infallible>(handle(&service.cluster, &caller, &service.refusals, request).await) }
+    });
+    let mut builder = auto::Builder::new(TokioExecutor::new());
+    builder.http1().timer(TokioTimer::new()).header_read_timeout(IDLE_MAX);
+    // Pings find the agents that are gone without a word.
+    builder.http2().timer(TokioTimer::new()).keep_alive_interval(IDLE_MAX).max_concurrent_streams(REQUESTS_MAX);
+    // The time limit for headers begins with the first byte.
+    let silent = async {
+        tokio::time::sleep(IDLE_MAX).await;
+        if is_used.load(Ordering::Relaxed) {
+            std::future::pending::<()>().await;
+        }
+    };
+    let served = tokio::select! {
+        served = builder.serve_connection(TokioIo::new(stream), answer) => served,
+        () = silent => return,
+    };
+    if let Err(error) = served {
+        let error = &*error as &dyn std::error::Error;
+        debug!(error, %from, "request connection of another node failed");
+    }
+}

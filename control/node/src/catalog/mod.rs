@@ -1,0 +1,8 @@
+//! Views of the registry that several interfaces share. All are pure functions.
+
+pub mod explain;
+pub mod gateway;
+pub mod grpc_rules;
+mod service_entry;
+
+pub use service_entry::{instance_checks, service_entry};

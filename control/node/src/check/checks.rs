@@ -1,0 +1,322 @@
+//! The checks of this node: takes heartbeats and results, and writes what changed to the registry.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use callboard::check::limits::Quality;
+use callboard::check::output::clip;
+use callboard_cluster::acl::Acl;
+use callboard_cluster::ttl_timers::{self, TtlTimers};
+use callboard_cluster::{Cluster, Error, HeartbeatOutcome, PresenceId};
+use callboard_proto::api::query::Consistency;
+use callboard_proto::api::valid::InvalidRequest;
+use callboard_proto::definition::{Figures, Probe};
+use callboard_proto::text::Text;
+use callboard_proto::{Check, CheckDefinition, CheckId, CheckStatus, NodeName};
+use callboard_registry::{Command, Refusal, Registry};
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tracing::debug;
+
+use super::alias::Reader;
+use super::key::{Key, key_of, ttl_of};
+use super::outputs::DelayedOutputs;
+use super::presence::Presences;
+use super::scripts::Scripts;
+
+/// Settings for checks on this node.
+#[derive(Debug, Clone, Copy)]
+pub struct CheckSettings {
+    /// Whether this node runs the scripts of every source, and not only those of its own configuration files.
+    pub scripts: bool,
+    /// How long a change of the output alone is delayed; each is written after 50 to 150 % of this time.
+    pub update_interval: Duration,
+    /// The largest stored output, in bytes, whatever a check asks for; 0 stores none.
+    pub output_max: usize,
+    /// How often instances that stay critical are checked for deregistration.
+    pub reap_interval: Duration,
+}
+
+impl Default for CheckSettings {
+    fn default() -> CheckSettings {
+        CheckSettings {
+            scripts: false,
+            update_interval: Duration::from_secs(300),
+            output_max: callboard_proto::definition::OUTPUT_MAX,
+            reap_interval: Duration::from_secs(30),
+        }
+    }
+}
+
+/// A heartbeat: the result that an application reports for its own TTL check.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Heartbeat {
+    /// The node of the check.
+    pub node: NodeName,
+    /// The check's id.
+    pub id: CheckId,
+    /// The status that the application reports.
+    pub status: CheckStatus,
+    /// The output that the application reports.
+    pub output: String,
+    /// Measurements, which the check's limits are applied to.
+    pub figures: Option<Figures>,
+    /// The presence that the check depends on until the next heartbeat.
+    pub presence: Option<PresenceId>,
+}
+
+/// Why a heartbeat was rejected.
+#[derive(Debug, thiserror::Error)]
+pub enum HeartbeatError {
+    /// The check has no TTL.
+    #[error("CheckID {0:?} does not have associated TTL")]
+    NotTtl(CheckId),
+    /// The check is unknown, or the registry could not be written.
+    #[error(transparent)]
+    Cluster(#[from] Error),
+}
+
+/// The handle; clones share one set of checks.
+#[derive(Clone)]
+pub struct Checks {
+    pub(super) shared: Arc<Shared>,
+}
+
+pub(super) struct Shared {
+    pub(super) cluster: Cluster,
+    pub(super) settings: CheckSettings,
+    pub(super) acl: Arc<Acl>,
+    pub(super) scripts: Scripts,
+    pub(super) state: Mutex<State>,
+    /// Wakes the watcher: the next timer may now be earlier.
+    pub(super) sooner: Notify,
+}
+
+#[derive(Default)]
+pub(super) struct State {
+    pub(super) timers: TtlTimers<Key>,
+    pub(super) presences: Presences,
+    pub(super) outputs: DelayedOutputs,
+    /// Recent measurements of TTL checks with limits.
+    pub(super) qualities: HashMap<Key, Quality>,
+}
+
+impl Checks {
+    /// The checks of a cluster; `watch` runs them.
+    #[must_use]
+    pub fn new(cluster: Cluster, settings: CheckSettings, acl: Arc<Acl>) -> Checks {
+        let (scripts, state, sooner) = (Scripts::new(settings.scripts), Mutex::default(), Notify::new());
+        Checks { shared: Arc::new(Shared { cluster, settings, acl, scripts, state, sooner }) }
+    }
+
+    /// Sets the checks of this node's configuration files: their scripts are run even if others are not.
+    pub fn set_own<'a>(&self, checks: impl Iterator<Item = &'a Check>) {
+        self.shared.scripts.set_own(checks);
+    }
+
+    /// What an alias check may read.
+    pub(super) fn reader(&self, registry: &Registry, alias: &Check) -> Reader {
+        let acl = &self.shared.acl;
+        match alias.reader() {
+            "" => Reader { access: acl.definitions_access(registry), has_token: false },
+            accessor => Reader { access: acl.access_of(registry, accessor), has_token: true },
+        }
+    }
+
+    /// Checks that this node would run a check.
+    ///
+    /// # Errors
+    /// For a script check, if scripts are disabled.
+    pub fn allows(&self, check: &Check) -> Result<(), InvalidRequest> {
+        let script = matches!(check.definition.as_deref(), Some(CheckDefinition { probe: Probe::Script { .. }, .. }));
+        if script && !self.shared.settings.scripts {
+            let text = "Scripts are disabled on this agent from remote calls; to enable, configure 'enable_script_checks' to true";
+            return Err(InvalidRequest(text.to_owned()));
+        }
+        Ok(())
+    }
+
+    /// Restarts the TTL timers of checks that were just registered.
+    pub async fn registered(&self, node: &NodeName, ids: Vec<CheckId>) {
+        let cluster = &self.shared.cluster;
+        if cluster.is_leader() {
+            self.start_timers(node, &ids);
+        } else if !ids.is_empty()
+            && let Err(error) = cluster.checks_registered(node.clone(), ids).await
+        {
+            // The registration is written. The next leader restarts every timer.
+            debug!(error = &error as &dyn std::error::Error, "could not restart the check's TTL timer on the leader");
+        }
+    }
+
+    /// Restarts the TTL timers of checks, on the leader.
+    pub fn start_timers(&self, node: &NodeName, ids: &[CheckId]) {
+        let registry = self.shared.cluster.registry();
+        for id in ids {
+            if let Some(check) = registry.check(node, id.as_str()) {
+                // The registration may be that of a successor of the process.
+                self.shared.state.lock().presences.bind(&key_of(check), None);
+                self.start_timer(check);
+            }
+        }
+    }
+
+    pub(super) fn start_timer(&self, check: &Check) {
+        if let Some(ttl) = ttl_of(check) {
+            let is_sooner = self.shared.state.lock().timers.start(key_of(check), ttl, Instant::now());
+            if is_sooner {
+                self.shared.sooner.notify_one();
+            }
+        }
+    }
+
+    /// Records a heartbeat.
+    ///
+    /// # Errors
+    /// If the check is unknown (the application should register again), has no TTL, or the registry cannot be written.
+    pub async fn heartbeat(&self, beat: Heartbeat) -> Result<(), HeartbeatError> {
+        let cluster = &self.shared.cluster;
+        let mut registry = cluster.registry();
+        if registry.check(&beat.node, beat.id.as_str()).is_none() && !cluster.is_leader() {
+            // The check may have been registered through another node a moment ago.
+            registry = cluster.query(Consistency::Leader).await?.registry;
+        }
+        let Some(check) = registry.check(&beat.node, beat.id.as_str()) else {
+            return Err(Error::Refused(Refusal::UnknownCheck(beat.id)).into());
+        };
+        if ttl_of(check).is_none() {
+            return Err(HeartbeatError::NotTtl(beat.id));
+        }
+        let key = key_of(check);
+        let beaten = match cluster.is_leader() {
+            true => self.renew_local(&key, beat.presence),
+            false => cluster.heartbeat(key.0.clone(), key.1.clone(), beat.presence).await?,
+        };
+        let (status, output) = self.judge(&registry, &beat)?;
+        let known = match beaten {
+            // The registry may be about to record the expiry, so its present status does not count.
+            HeartbeatOutcome::Late => None,
+            HeartbeatOutcome::InTime | HeartbeatOutcome::Unknown => Some(&**check),
+        };
+        self.found(key, known, status, output).await?;
+        Ok(())
+    }
+
+    /// The status and output that a heartbeat results in.
+    ///
+    /// # Errors
+    /// If the check is unknown or has no TTL.
+    pub fn judge(&self, registry: &Registry, beat: &Heartbeat) -> Result<(CheckStatus, Text), HeartbeatError> {
+        let unknown = || Error::Refused(Refusal::UnknownCheck(beat.id.clone()));
+        let check = registry.check(&beat.node, beat.id.as_str()).ok_or_else(unknown)?;
+        let Some(definition) = check.definition.as_deref().filter(|_| ttl_of(check).is_some()) else {
+            return Err(HeartbeatError::NotTtl(beat.id.clone()));
+        };
+        let output = truncate_output(beat.output.clone(), definition.output_max);
+        let mut state = self.shared.state.lock();
+        let (status, output) = state.assess(&key_of(check), definition, beat.figures, beat.status, output);
+        Ok((status, output.into()))
+    }
+
+    /// Renews the TTL timer of a check, on the leader.
+    pub fn renew_local(&self, key: &Key, presence: Option<PresenceId>) -> HeartbeatOutcome {
+        let mut state = self.shared.state.lock();
+        let Some(renewal) = state.timers.renew(key, Instant::now()) else { return HeartbeatOutcome::Unknown };
+        state.presences.bind(key, presence);
+        match renewal {
+            ttl_timers::Renewal::InTime => HeartbeatOutcome::InTime,
+            ttl_timers::Renewal::Late => {
+                // The timer had left the queue, so the watcher does not wait for it.
+                self.shared.sooner.notify_one();
+                HeartbeatOutcome::Late
+            }
+        }
+    }
+
+    /// Records that the connection of a presence has ended, on the leader.
+    pub fn presence_lost(&self, presence: PresenceId) {
+        self.shared.state.lock().presences.lose(presence, Instant::now());
+        self.shared.sooner.notify_one();
+    }
+
+    /// Records a result. `known` is the check's present row in the registry, if it can be relied on.
+    pub(super) async fn found(
+        &self,
+        key: Key,
+        known: Option<&Check>,
+        status: CheckStatus,
+        output: Text,
+    ) -> Result<(), Error> {
+        let output = match self.shared.settings.output_max {
+            0 => Text::default(),
+            max if output.len() > max => clip(output.to_string(), max).into(),
+            _ => output,
+        };
+        match known {
+            Some(known) if known.status == status && known.output == output => {
+                self.shared.state.lock().outputs.remove(&key);
+                return Ok(());
+            }
+            // A check begins as critical, so its first failure changes no status; operators need the reason at once.
+            Some(known) if known.output.is_empty() && status != CheckStatus::Passing => {}
+            Some(known) if known.status == status => {
+                let wait = self.shared.settings.update_interval.mul_f64(0.5 + fastrand::f64());
+                self.shared.state.lock().outputs.put(key, output, Instant::now() + wait);
+                self.shared.sooner.notify_one();
+                return Ok(());
+            }
+            _ => {}
+        }
+        self.shared.state.lock().outputs.remove(&key);
+        let (node, id) = key;
+        self.shared.cluster.propose(Command::UpdateCheck { node, id, status, output }).await?;
+        Ok(())
+    }
+
+    /// The latest output of a check, if it is not in the registry yet.
+    #[must_use]
+    pub fn newest_output(&self, check: &Check) -> Option<Text> {
+        self.shared.state.lock().outputs.newest(&key_of(check))
+    }
+
+    /// The number of presences that checks depend on; 0 unless this node leads.
+    #[must_use]
+    pub fn presences(&self) -> usize {
+        self.shared.state.lock().presences.len()
+    }
+}
+
+impl State {
+    fn assess(
+        &mut self,
+        key: &Key,
+        definition: &CheckDefinition,
+        figures: Option<Figures>,
+        status: CheckStatus,
+        output: String,
+    ) -> (CheckStatus, String) {
+        if definition.limits.is_empty() {
+            return (status, output);
+        }
+        let figures = figures.unwrap_or_default();
+        let quality = self.qualities.entry(key.clone()).or_insert_with(|| Quality::new(definition.limits.clone()));
+        if *quality.limits() != definition.limits {
+            *quality = Quality::new(definition.limits.clone());
+        }
+        if let Some(latency) = figures.latency {
+            quality.observe(latency);
+        }
+        quality.judge(&figures, status, output)
+    }
+}
+
+/// Truncates the output of a heartbeat and appends a note about it.
+fn truncate_output(output: String, max: usize) -> String {
+    let length = output.len();
+    if length <= max {
+        return output;
+    }
+    let kept = clip(output, max);
+    format!("{kept} ... (captured {} of {length} bytes)", kept.len())
+}

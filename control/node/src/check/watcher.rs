@@ -1,0 +1,364 @@
+//! Follows the registry and runs what its checks need.
+//!
+//! One task per node compares successive states of the registry, which share most of their memory. It keeps a probe for
+//! every check that this node runs, restarts TTL timers, evaluates alias checks, writes delayed outputs, and
+//! deregisters instances that stay critical for too long.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+use std::time::Instant;
+
+use callboard::check::schedule::Reap;
+use callboard::check::{Context, Runner, Verdict, ttl};
+use callboard_cluster::Error;
+use callboard_proto::definition::Probe;
+use callboard_proto::text::Text;
+use callboard_proto::{Check, CheckDefinition, CheckStatus};
+use callboard_registry::{CheckChange, Command, Missing, Prune, Refusal, Registry, Topic};
+use tokio::sync::mpsc;
+use tokio_util::sync::{CancellationToken, DropGuard};
+use tracing::{info, warn};
+
+use super::alias::alias_status;
+use super::checks::Checks;
+use super::key::{Key, key_of};
+use super::owner;
+use super::presence::{Loss, Presences};
+use crate::host::child_process::TOKEN_VARIABLES;
+
+/// The most results that wait to be written. A result beyond this is dropped; the next run of the check repeats it.
+const VERDICTS_MAX: usize = 4096;
+/// The output of a check whose presence has ended.
+const PROCESS_ENDED: &str = "Process ended: its connection to the registry closed, and no heartbeat followed";
+
+/// Runs the checks of a cluster until `stop` is cancelled.
+pub async fn watch(checks: Checks, stop: CancellationToken) {
+    let (verdicts, found) = mpsc::channel(VERDICTS_MAX);
+    tokio::spawn(write_verdicts(checks.clone(), found));
+    let cluster = checks.shared.cluster.clone();
+    let mut watcher = Watcher {
+        checks,
+        seen: Arc::default(),
+        runners: HashMap::new(),
+        reaps: HashMap::new(),
+        aliases: HashSet::new(),
+        context: Context::new(),
+        verdicts,
+    };
+    // An alias check also depends on the instance that it follows, and on the permissions of its token.
+    let topics = [&[Topic::Checks, Topic::Services][..], &Topic::PERMISSIONS].concat();
+    let mut subscription = cluster.hub().subscribe(&topics);
+    let mut members = cluster.gossip().subscribe();
+    let mut leads = false;
+    let mut reaping = tokio::time::interval(watcher.checks.shared.settings.reap_interval);
+    reaping.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    watcher.apply_changes(&stop).await;
+    loop {
+        let next = watcher.next_due();
+        tokio::select! {
+            () = stop.cancelled() => return,
+            () = subscription.changed() => watcher.apply_changes(&stop).await,
+            () = watcher.checks.shared.sooner.notified() => {}
+            () = watcher.checks.shared.scripts.changed() => watcher.reassign(&stop),
+            () = sleep_until(next) => watcher.write_due(leads).await,
+            _ = reaping.tick() => watcher.reap().await,
+            now = cluster.leadership_change(leads) => {
+                let Some(now) = now else { return };
+                leads = now;
+                if leads {
+                    watcher.start_timers();
+                } else {
+                    watcher.checks.shared.state.lock().presences = Presences::default();
+                }
+            }
+            changed = members.changed() => match changed {
+                Ok(()) => watcher.reassign(&stop),
+                Err(_) => return,
+            },
+        }
+    }
+}
+
+async fn sleep_until(next: Option<Instant>) {
+    match next {
+        Some(next) => tokio::time::sleep_until(next.into()).await,
+        None => std::future::pending().await,
+    }
+}
+
+struct Watcher {
+    checks: Checks,
+    /// The last processed state of the registry.
+    seen: Arc<Registry>,
+    /// Dropping a guard stops the probe.
+    runners: HashMap<Key, DropGuard>,
+    reaps: HashMap<Key, Reap>,
+    /// The alias checks.
+    aliases: HashSet<Key>,
+    context: Context,
+    verdicts: mpsc::Sender<(Key, Verdict)>,
+}
+
+impl Watcher {
+    /// Processes the changes since the last state.
+    async fn apply_changes(&mut self, stop: &CancellationToken) {
+        let now = self.checks.shared.cluster.registry();
+        let seen = std::mem::replace(&mut self.seen, now.clone());
+        for change in now.checks_since(&seen) {
+            match change {
+                CheckChange::Added(check) => self.start_check(check, stop),
+                CheckChange::Updated { before, after } => {
+                    if before.definition != after.definition {
+                        self.end(before);
+                        self.start_check(after, stop);
+                    } else if let Some(reap) = self.reaps.get_mut(&key_of(after)) {
+                        reap.note(after.status, Instant::now());
+                    }
+                }
+                CheckChange::Removed(check) => self.end(check),
+            }
+        }
+        if !self.aliases.is_empty() {
+            self.follow_aliases().await;
+        }
+    }
+
+    fn start_check(&mut self, check: &Check, stop: &CancellationToken) {
+        let Some(definition) = check.definition.as_deref() else { return };
+        let key = key_of(check);
+        if let Some(after) = definition.reap_after.filter(|_| !check.instance.is_none()) {
+            self.reaps.insert(key.clone(), Reap::new(after, check.status, Instant::now()));
+        }
+        if matches!(definition.probe, Probe::Ttl { .. }) {
+            self.checks.start_timer(check);
+        } else if self.runs_here(&key) {
+            self.take_over(key, check, stop);
+        }
+    }
+
+    /// Whether this node runs a check.
+    fn runs_here(&self, key: &Key) -> bool {
+        let cluster = &self.checks.shared.cluster;
+        let local = cluster.local_member();
+        owner::runs_here(key, &local.name, local.raft_id, &cluster.members())
+    }
+
+    /// Starts the probes of checks that moved to this node, and stops those that moved away.
+    fn reassign(&mut self, stop: &CancellationToken) {
+        let seen = self.seen.clone();
+        for change in seen.checks_since(&Registry::default()) {
+            let CheckChange::Added(check) = change else { continue };
+            let key = key_of(check);
+            if !self.runs_here(&key) || !self.checks.shared.scripts.allows(check) {
+                self.aliases.remove(&key);
+                self.runners.remove(&key);
+            } else if !self.runners.contains_key(&key) && !self.aliases.contains(&key) {
+                self.take_over(key, check, stop);
+            }
+        }
+    }
+
+    /// Restarts every TTL timer: the former leader kept them in its memory.
+    fn start_timers(&self) {
+        let seen = self.seen.clone();
+        for change in seen.checks_since(&Registry::default()) {
+            if let CheckChange::Added(check) = change {
+                self.checks.start_timer(check);
+            }
+        }
+    }
+
+    fn take_over(&mut self, key: Key, check: &Check, stop: &CancellationToken) {
+        let Some(definition) = check.definition.as_deref() else { return };
+        match &definition.probe {
+            Probe::Ttl { .. } => {}
+            Probe::Alias { .. } => {
+                self.aliases.insert(key);
+            }
+            Probe::Script { .. } if !self.checks.shared.scripts.allows(check) => self.refuse_script(check),
+            _ => self.run(key, check, definition.clone(), stop),
+        }
+    }
+
+    /// Says in the output of a script check why it does not run. It keeps its status.
+    fn refuse_script(&self, check: &Check) {
+        let cluster = self.checks.shared.cluster.clone();
+        let runner = &cluster.local_member().name;
+        warn!(node = %check.node, check = %check.id, "script check not allowed by this node; it keeps its status");
+        let output = format!(
+            "Not run: node {runner} runs only the scripts of its own configuration files; \
+             enable_script_checks = true allows others"
+        );
+        if *check.output == *output {
+            return;
+        }
+        let (node, id, status) = (check.node.clone(), check.id.clone(), check.status);
+        let command = Command::UpdateCheck { node, id, status, output: output.into() };
+        tokio::spawn(async move { report(cluster.propose(command).await.map(|_| ())) });
+    }
+
+    fn run(&mut self, key: Key, check: &Check, definition: CheckDefinition, stop: &CancellationToken) {
+        let context = match self.checks.shared.scripts.is_own(check) {
+            true => self.context.clone(),
+            false => self.context.clone().without_variables(TOKEN_VARIABLES),
+        };
+        let mut runner = match Runner::new(definition, context, check.status) {
+            Ok(runner) => runner.with_output(check.output.clone()),
+            Err(error) => {
+                warn!(error = &error as &dyn std::error::Error, "could not start a check");
+                return;
+            }
+        };
+        let registry = self.checks.shared.cluster.registry();
+        if let Some(instance) =
+            registry.instance(&check.node, check.instance.as_str()).filter(|instance| instance.port > 0)
+        {
+            runner = runner.with_port(instance.port);
+        }
+        let end = stop.child_token();
+        let (verdicts, place) = (self.verdicts.clone(), key.clone());
+        let sink = move |verdict| {
+            if verdicts.try_send((place.clone(), verdict)).is_err() {
+                warn!(node = %place.0, check = %place.1, bound = VERDICTS_MAX, "too many check results are waiting; result dropped until the next run");
+            }
+        };
+        tokio::spawn(runner.run(sink, end.clone()));
+        self.runners.insert(key, end.drop_guard());
+    }
+
+    fn end(&mut self, check: &Check) {
+        let key = key_of(check);
+        self.aliases.remove(&key);
+        self.runners.remove(&key);
+        self.reaps.remove(&key);
+        let mut state = self.checks.shared.state.lock();
+        state.timers.remove(&key);
+        state.presences.bind(&key, None);
+        state.outputs.remove(&key);
+        state.qualities.remove(&key);
+    }
+
+    fn next_due(&self) -> Option<Instant> {
+        let state = self.checks.shared.state.lock();
+        [state.timers.next(), state.presences.next(), state.outputs.next()].into_iter().flatten().min()
+    }
+
+    /// Writes expired TTL checks and delayed outputs. Timers count only once they were `restarted` for the present leadership:
+    /// until then, heartbeats went to another node.
+    async fn write_due(&mut self, restarted: bool) {
+        let now = Instant::now();
+        let leads = restarted && self.checks.shared.cluster.is_leader();
+        let registry = self.checks.shared.cluster.registry();
+        let (ended, late, outputs) = {
+            let mut state = self.checks.shared.state.lock();
+            let ended = match state.presences.due(now, |key| host_of(&registry, key)) {
+                Loss::Ended(checks) => checks,
+                Loss::Widespread(hosts) => {
+                    warn!(hosts, "processes on several hosts lost their connections at once; their TTLs decide");
+                    HashSet::new()
+                }
+            };
+            ended.iter().for_each(|key| state.timers.expire(key, now));
+            (ended, state.timers.due(now), state.outputs.due(now))
+        };
+        let status_of =
+            |key: &Key| registry.check(&key.0, key.1.as_str()).map(|check| (check.status, check.output.clone()));
+        let late = late.into_iter().filter(|_| leads).filter_map(|key| {
+            let (status, last) = status_of(&key)?;
+            let last = outputs.iter().find(|(other, _)| *other == key).map_or(last, |(_, output)| output.clone());
+            let output = if ended.contains(&key) { PROCESS_ENDED.into() } else { ttl::expired(&last).into() };
+            (status != CheckStatus::Critical).then_some((key, CheckStatus::Critical, output))
+        });
+        let due: Vec<_> = late.collect();
+        for (key @ (node, check), ..) in &due {
+            if ended.contains(key) {
+                info!(%node, %check, "the process of a check ended; it is critical now");
+            } else {
+                info!(%node, %check, "a check had no report within its TTL; it is critical now");
+            }
+        }
+        let held = outputs.into_iter().filter_map(|(key, output)| Some((status_of(&key)?.0, key, output)));
+        let held = held
+            .filter(|(_, key, _)| !due.iter().any(|(late, ..)| late == key))
+            .map(|(status, key, output)| (key, status, output));
+        // Proposed together, so that many expiries share one log entry.
+        let writes =
+            held.collect::<Vec<_>>().into_iter().chain(due.iter().cloned()).map(|((node, id), status, output)| {
+                self.checks.shared.cluster.propose(Command::UpdateCheck { node, id, status, output })
+            });
+        for result in futures_util::future::join_all(writes).await {
+            report(result.map(|_| ()));
+        }
+    }
+
+    async fn follow_aliases(&self) {
+        let registry = &self.seen;
+        let followed: Vec<(Key, CheckStatus, String)> = self
+            .aliases
+            .iter()
+            .filter_map(|key| {
+                let check = registry.check(&key.0, key.1.as_str())?;
+                let (status, output) = alias_status(registry, check, &self.checks.reader(registry, check))?;
+                (check.status != status || *check.output != *output).then(|| (key.clone(), status, output))
+            })
+            .collect();
+        for ((node, id), status, output) in followed {
+            let command = Command::UpdateCheck { node, id, status, output: output.into() };
+            report(self.checks.shared.cluster.propose(command).await.map(|_| ()));
+        }
+    }
+
+    /// Deregisters instances that stay critical for too long.
+    async fn reap(&mut self) {
+        if !self.checks.shared.cluster.is_leader() {
+            return;
+        }
+        let now = Instant::now();
+        let due: Vec<Key> =
+            self.reaps.iter().filter(|(_, reap)| reap.is_due(now)).map(|(key, _)| key.clone()).collect();
+        for (node, id) in due {
+            let Some(instance) = self.seen.check(&node, id.as_str()).map(|check| check.instance.clone()) else {
+                continue;
+            };
+            // A node that runs a control node has a health check and so never becomes empty.
+            info!(%node, %instance, check = %id, "deregistering an instance that stayed critical");
+            let command =
+                Command::DeregisterInstance { node, id: instance, prune: Prune::EmptyNode, missing: Missing::Ignore };
+            report(self.checks.shared.cluster.propose(command).await.map(|_| ()));
+        }
+    }
+}
+
+/// The address of a check's instance, or else of its node.
+fn host_of(registry: &Registry, (node, id): &Key) -> Option<Text> {
+    let instance = registry.instance(node, registry.check(node, id.as_str())?.instance.as_str());
+    match instance.filter(|instance| !instance.address.is_empty()) {
+        Some(instance) => Some(instance.address.clone()),
+        None => Some(registry.node(node)?.address.clone()),
+    }
+}
+
+fn report(result: Result<(), Error>) {
+    match result {
+        // The check was deregistered in the meantime.
+        Ok(()) | Err(Error::Refused(Refusal::UnknownCheck(_))) => {}
+        Err(error) => warn!(error = &error as &dyn std::error::Error, "could not write a check result"),
+    }
+}
+
+/// Writes the results of probes; results that arrive together share one proposal.
+async fn write_verdicts(checks: Checks, mut found: mpsc::Receiver<(Key, Verdict)>) {
+    let mut verdicts = Vec::new();
+    while found.recv_many(&mut verdicts, VERDICTS_MAX).await > 0 {
+        let registry = checks.shared.cluster.registry();
+        let writes = verdicts.drain(..).filter_map(|(key, verdict)| {
+            let known = registry.check(&key.0, key.1.as_str())?;
+            if known.status != verdict.status {
+                let (service, before, now) = (&known.service, known.status, verdict.status);
+                info!(node = %key.0, check = %key.1, %service, %before, %now, "the status of a check changed");
+            }
+            Some(checks.found(key, Some(known), verdict.status, verdict.output))
+        });
+        futures_util::future::join_all(writes.collect::<Vec<_>>()).await.into_iter().for_each(report);
+    }
+}

@@ -1,0 +1,283 @@
+//! Registers the services and checks that configuration files define.
+//!
+//! They become local state at start and after a reload. Entries that vanished from the files are deregistered, also if
+//! they vanished while the node was stopped: the ids are stored in the data folder. Registrations over HTTP are not
+//! touched.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use callboard_cluster::identity::Identity;
+use callboard_cluster::private_files;
+use callboard_proto::api::check::NewCheck;
+use callboard_proto::api::sidecar::{Sidecar, free_port};
+use callboard_proto::api::valid::InvalidRequest;
+use callboard_proto::text::Text;
+use callboard_proto::{CheckId, Instance, InstanceId};
+use callboard_registry::{Command, Missing, NodeUpdate, Prune, Registration};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use tracing::error;
+
+use crate::check::Checks;
+use crate::local_state::{LocalState, WriteError, Writer, Written};
+
+/// One instance with its checks, or a check without an instance.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Definition {
+    /// The instance; `None` for a check without one.
+    pub instance: Option<Instance>,
+    /// The checks.
+    pub checks: Vec<NewCheck>,
+    /// The proxy to be registered with the instance; it gets a free port.
+    pub sidecar: Option<Sidecar>,
+    /// The token that it is registered with, if it has its own.
+    pub token: Option<Text>,
+}
+
+/// The ids that were registered from files.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+struct OwnedIds {
+    services: BTreeSet<String>,
+    checks: BTreeSet<String>,
+    /// Whether the node keeps local state. Release 0.3.0 does not know the field, and replaces the file at each start.
+    #[serde(default)]
+    local_state: bool,
+}
+
+impl OwnedIds {
+    fn of(rows: &[Definition]) -> OwnedIds {
+        let services = rows.iter().filter_map(|row| row.instance.as_ref()).map(|row| row.id.to_string());
+        let checks = rows.iter().flat_map(|row| &row.checks).map(|new| new.check.id.to_string());
+        OwnedIds { services: services.collect(), checks: checks.collect(), local_state: true }
+    }
+
+    fn with(&self, other: &OwnedIds) -> OwnedIds {
+        OwnedIds {
+            services: self.services.union(&other.services).cloned().collect(),
+            checks: self.checks.union(&other.checks).cloned().collect(),
+            local_state: true,
+        }
+    }
+}
+
+/// Whether a release without local state ran last on a data folder, by its list of registered ids.
+#[must_use]
+pub fn lacks_local_state(list: &Path) -> bool {
+    // An unreadable list is an error of `ConfigServices::open`.
+    let ids = std::fs::read(list).ok().and_then(|bytes| serde_json::from_slice::<OwnedIds>(&bytes).ok());
+    ids.is_some_and(|ids| !ids.local_state)
+}
+
+/// Why definitions could not be registered.
+#[derive(Debug, thiserror::Error)]
+pub enum DefinitionError {
+    /// A definition was rejected. Those before it are registered.
+    #[error("definition of {id:?}: {source}")]
+    Write {
+        /// The id of the definition.
+        id: String,
+        /// The reason.
+        source: WriteError,
+    },
+    /// The proxy of a service cannot be registered. Nothing was changed.
+    #[error("proxy {id:?}: {source}")]
+    Sidecar {
+        /// The id of the proxy.
+        id: String,
+        /// The reason.
+        source: InvalidRequest,
+    },
+    /// The list of registered ids could not be read or written. Nothing was changed.
+    #[error("registered ids in {path}: {source}")]
+    List {
+        /// The file.
+        path: PathBuf,
+        /// The system's reason.
+        source: io::Error,
+    },
+}
+
+/// Registers the definitions of configuration files.
+pub struct ConfigServices {
+    local: LocalState,
+    checks: Checks,
+    identity: Arc<Identity>,
+    /// The ports for proxies.
+    sidecar_ports: (u16, u16),
+    /// The file with the registered ids; `None` keeps them in memory, like the registry in `-dev` mode.
+    list: Option<PathBuf>,
+    owned: tokio::sync::Mutex<OwnedIds>,
+}
+
+/// Whether to wait until the registry has a definition.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Wait {
+    No,
+    ForRegistry,
+}
+
+impl ConfigServices {
+    /// Reads the ids that earlier runs registered.
+    ///
+    /// # Errors
+    /// If the file exists and cannot be read.
+    pub fn open(
+        local: LocalState,
+        checks: Checks,
+        identity: Arc<Identity>,
+        sidecar_ports: (u16, u16),
+        list: Option<PathBuf>,
+    ) -> Result<ConfigServices, DefinitionError> {
+        let owned = match &list {
+            None => OwnedIds::default(),
+            Some(path) => match std::fs::read(path) {
+                Ok(bytes) => serde_json::from_slice(&bytes)
+                    .map_err(|error| DefinitionError::List { path: path.clone(), source: error.into() })?,
+                Err(error) if error.kind() == io::ErrorKind::NotFound => OwnedIds::default(),
+                Err(source) => return Err(DefinitionError::List { path: path.clone(), source }),
+            },
+        };
+        Ok(ConfigServices { local, checks, identity, sidecar_ports, list, owned: tokio::sync::Mutex::new(owned) })
+    }
+
+    /// Registers new and changed definitions, and deregisters those that are gone.
+    ///
+    /// # Errors
+    /// Names the definition that was rejected. Those before it are registered.
+    pub async fn apply(&self, rows: Vec<Definition>) -> Result<(), DefinitionError> {
+        self.replace(rows, Wait::ForRegistry).await
+    }
+
+    /// Like [`Self::apply`], at start: the registry gets the definitions when there is a leader.
+    pub async fn apply_first(&self, rows: Vec<Definition>) {
+        if let Err(error) = self.replace(rows, Wait::No).await {
+            error!(error = &error as &dyn std::error::Error, "services of the configuration files are not registered");
+        }
+    }
+
+    async fn replace(&self, rows: Vec<Definition>, wait: Wait) -> Result<(), DefinitionError> {
+        let mut owned = self.owned.lock().await;
+        let rows = self.with_sidecars(rows)?;
+        self.checks.set_own(rows.iter().flat_map(|row| &row.checks).map(|new| &new.check));
+        let wanted = OwnedIds::of(&rows);
+        // Saved before the write: after a crash in between, the ids are still known and can be deregistered.
+        let all = owned.with(&wanted);
+        self.save_ids(&all)?;
+        *owned = all.clone();
+        for row in &rows {
+            // Writing it again would reset the status of its checks.
+            if !self.local.holds(row.instance.as_ref(), &row.checks) {
+                self.register(row, wait).await?;
+            }
+        }
+        let node = &self.identity.node_name;
+        for id in all.services.difference(&wanted.services) {
+            if let Ok(instance) = InstanceId::parse(id) {
+                let (node, missing) = (node.clone(), Missing::Ignore);
+                let command = Command::DeregisterInstance { node, id: instance, prune: Prune::Keep, missing };
+                self.write(id, self.local.writer_of_definition(None), command, wait).await?;
+            }
+        }
+        for id in all.checks.difference(&wanted.checks) {
+            if let Ok(check) = CheckId::parse(id) {
+                let command = Command::DeregisterCheck { node: node.clone(), id: check, missing: Missing::Ignore };
+                self.write(id, self.local.writer_of_definition(None), command, wait).await?;
+            }
+        }
+        self.save_ids(&wanted)?;
+        *owned = wanted;
+        Ok(())
+    }
+
+    /// Adds a row for each proxy, with its present or a free port.
+    fn with_sidecars(&self, rows: Vec<Definition>) -> Result<Vec<Definition>, DefinitionError> {
+        let (registry, node) = (self.local.view(), &self.identity.node_name);
+        let mut used: BTreeSet<u16> = registry.instances_on(node).map(|instance| instance.port).collect();
+        let mut all = Vec::with_capacity(rows.len());
+        for mut row in rows {
+            let (sidecar, token) = (row.sidecar.take(), row.token.clone());
+            all.push(row);
+            let Some(sidecar) = sidecar else { continue };
+            let id = sidecar.id().to_owned();
+            let known = registry.instance(node, &id).map(|instance| instance.port);
+            let invalid = |source| DefinitionError::Sidecar { id: id.clone(), source };
+            let port = sidecar.port().or_else(|| free_port(self.sidecar_ports, &used, known)).ok_or_else(|| {
+                let (first, last) = self.sidecar_ports;
+                invalid(InvalidRequest(format!("no free port between {first} and {last}")))
+            })?;
+            used.insert(port);
+            let (instance, checks) = sidecar.at(port).validate(node).map_err(invalid)?;
+            all.push(Definition { instance: Some(instance), checks, sidecar: None, token });
+        }
+        Ok(all)
+    }
+
+    async fn register(&self, row: &Definition, wait: Wait) -> Result<(), DefinitionError> {
+        let id = match (&row.instance, row.checks.first()) {
+            (Some(instance), _) => instance.id.to_string(),
+            (None, Some(new)) => new.check.id.to_string(),
+            (None, None) => return Ok(()),
+        };
+        let registration = Registration {
+            node: self.identity.node(),
+            node_update: NodeUpdate::Ensure,
+            instance: row.instance.clone(),
+            checks: row.checks.clone(),
+            checks_replace: false,
+        };
+        let writer = self.local.writer_of_definition(row.token.as_ref());
+        if self.write(&id, writer, Command::Register(Box::new(registration)), wait).await? == Written::Registry {
+            let beaten: Vec<CheckId> = row.checks.iter().map(|new| new.check.id.clone()).collect();
+            self.checks.registered(&self.identity.node_name, beaten).await;
+        }
+        Ok(())
+    }
+
+    async fn write(&self, id: &str, writer: Writer, command: Command, wait: Wait) -> Result<Written, DefinitionError> {
+        let written = match wait {
+            Wait::No => self.local.keep(writer, command).await,
+            Wait::ForRegistry => self.local.write(writer, command).await,
+        };
+        written.map_err(|source| DefinitionError::Write { id: id.to_owned(), source })
+    }
+
+    fn save_ids(&self, owned: &OwnedIds) -> Result<(), DefinitionError> {
+        let Some(path) = &self.list else { return Ok(()) };
+        let write = || private_files::replace(path, &serde_json::to_vec(owned)?);
+        write().map_err(|source| DefinitionError::List { path: path.clone(), source })
+    }
+}
+
+/// HCL writes several checks as several blocks named `check`; they become one list.
+#[must_use]
+pub fn one_list_of_checks(mut service: Value) -> Value {
+    if let Some(map) = service.as_object_mut()
+        && let Some(Value::Array(_)) = map.get("check")
+        && let Some(Value::Array(mut blocks)) = map.remove("check")
+    {
+        if let Some(Value::Array(more)) = map.remove("checks") {
+            blocks.extend(more);
+        }
+        map.insert("checks".to_owned(), Value::Array(blocks));
+    }
+    service
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_list_shows_whether_a_release_without_local_state_wrote_it() {
+        let folder = tempfile::tempdir().unwrap();
+        let list = folder.path().join("definitions.json");
+        assert!(!lacks_local_state(&list), "a new data folder");
+        std::fs::write(&list, r#"{"services":["web"],"checks":[]}"#).unwrap();
+        assert!(lacks_local_state(&list));
+        std::fs::write(&list, serde_json::to_vec(&OwnedIds::of(&[])).unwrap()).unwrap();
+        assert!(!lacks_local_state(&list));
+    }
+}

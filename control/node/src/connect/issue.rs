@@ -1,0 +1,70 @@
+//! Leaf certificates of services: issued on first request and renewed before they expire.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use callboard_proto::Index;
+use callboard_registry::{Command, ConnectCommand, Outcome, Topic};
+use tokio::time::Instant;
+
+use super::authority::Authority;
+use super::clock::now;
+use super::error::Error;
+use super::leaf::{Leaf, renewal};
+use super::settings::CaOptions;
+use super::sign;
+
+impl Authority {
+    /// The certificate of a service. With an index, waits for a newer one and returns the present one when `wait` is
+    /// over.
+    ///
+    /// # Errors
+    /// Why there is no certificate.
+    pub async fn leaf(&self, service: &str, seen: Option<Index>, wait: Duration) -> Result<Arc<Leaf>, Error> {
+        let deadline = Instant::now() + wait;
+        loop {
+            let mut roots = self.shared.cluster.hub().subscribe(&[Topic::CaRoots]);
+            let leaf = self.current(service).await?;
+            if seen.is_none_or(|seen| leaf.index > seen) {
+                return Ok(leaf);
+            }
+            let left = leaf.renew_at.saturating_sub(now().unix_timestamp()).max(1);
+            tokio::select! {
+                () = tokio::time::sleep_until(deadline) => return Ok(leaf),
+                () = tokio::time::sleep(Duration::from_secs(left.unsigned_abs())) => {}
+                () = roots.changed() => {}
+            }
+        }
+    }
+
+    async fn current(&self, service: &str) -> Result<Arc<Leaf>, Error> {
+        let slot = self.shared.leaves.slot(service, now().unix_timestamp())?;
+        let mut held = slot.lock().await;
+        let registry = self.started().await?;
+        let root = registry.ca_active().ok_or(Error::Busy)?;
+        let fresh = |leaf: &&Arc<Leaf>| leaf.root == root.id && now().unix_timestamp() < leaf.renew_at;
+        if let Some(leaf) = held.as_ref().filter(fresh) {
+            return Ok(leaf.clone());
+        }
+        let outcome = self.shared.cluster.propose(Command::Connect(ConnectCommand::NextSerial)).await?;
+        let Outcome::Serial { number, index } = outcome else { return Err(Error::Busy) };
+        let ttl = CaOptions::from_body(&registry.ca_settings().body).leaf_ttl;
+        let (domain, datacenter, now) = (registry.trust_domain(), &self.shared.options.datacenter, now());
+        let signed = sign::service(root, domain, datacenter, service, number, ttl, now)?;
+        let lifetime = Duration::from_secs(signed.not_after.saturating_sub(now.unix_timestamp()).max(0).unsigned_abs());
+        let leaf = Arc::new(Leaf {
+            service: service.into(),
+            serial: number,
+            chain: signed.chain.into(),
+            key: signed.key,
+            uri: signed.uri.into(),
+            valid_after: signed.not_before,
+            valid_before: signed.not_after,
+            index,
+            root: root.id.clone(),
+            renew_at: now.unix_timestamp() + crate::connect::clock::seconds(renewal(lifetime, fastrand::f64())),
+        });
+        *held = Some(leaf.clone());
+        Ok(leaf)
+    }
+}

@@ -1,0 +1,253 @@
+//! Finds the registry rows for a DNS query. Pure.
+//!
+//! An instance with a critical check, of its own or of its node, is never returned. `callboard_proto::dns` turns rows
+//! into records. [`InstanceCache`] caches the healthy instances of a service while the registry does not change, because walking
+//! its tables costs more than the rest of an answer.
+
+use std::collections::HashMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use callboard_cluster::acl::{Access, Secret};
+use callboard_cluster::identity::CONSUL_SERVICE;
+use callboard_proto::acl::{Level, Resource};
+use callboard_proto::dns::{Found, InstanceRow, Lookup, NodeRow, Order, Settings};
+use callboard_proto::{CheckStatus, Instance, InstanceId, Node, NodeName, ServiceName};
+use callboard_registry::prepared_query::{Asker, Fit, matching_instances, sort_near};
+use callboard_registry::{Registry, Resolved};
+
+use super::context::RegistryView;
+use crate::catalog::gateway::ingress;
+
+/// The most cached sets of rows; beyond it the cache is emptied.
+const SETS_MAX: usize = 4096;
+/// The most rows in the cache; beyond it the cache is emptied.
+const ROWS_MAX: usize = 1 << 18;
+
+/// A healthy instance.
+#[derive(Debug, Clone)]
+pub(super) struct HealthyInstance {
+    node: Arc<Node>,
+    instance: Arc<Instance>,
+    /// Its weight, which depends on its health.
+    weight: u16,
+}
+
+/// A cache of healthy instances in one state of the registry.
+pub(super) struct InstanceCache {
+    seen: RegistryView,
+    only_passing: bool,
+    sets: HashMap<CacheKey, Arc<[HealthyInstance]>>,
+    kept: usize,
+}
+
+/// The key of a set of rows; names are in lower case.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+enum CacheKey {
+    Service { service: String, tag: Option<String> },
+    Connect { service: String },
+    Query { query: String },
+    Ingress { service: String },
+}
+
+impl InstanceCache {
+    /// Starts with a state of the registry. `only_passing` also leaves out instances with status `warning`.
+    pub(super) fn new(seen: RegistryView, only_passing: bool) -> InstanceCache {
+        InstanceCache { seen, only_passing, sets: HashMap::new(), kept: 0 }
+    }
+
+    /// Switches to another state; keeps the cache if it is the same.
+    pub(super) fn update(&mut self, seen: RegistryView) {
+        if !Arc::ptr_eq(&self.seen.registry, &seen.registry) || !self.seen.access.is_same(&seen.access) {
+            self.seen = seen;
+            self.forget();
+        }
+    }
+
+    /// The present state.
+    pub(super) fn seen(&self) -> &RegistryView {
+        &self.seen
+    }
+
+    fn forget(&mut self) {
+        self.sets.clear();
+        self.kept = 0;
+    }
+
+    /// The healthy instances for a lookup.
+    pub(super) fn healthy(&mut self, lookup: &Lookup) -> Arc<[HealthyInstance]> {
+        let wanted = match lookup {
+            Lookup::Service { service, tag } => CacheKey::Service { service: service.clone(), tag: tag.clone() },
+            Lookup::Connect { service } => CacheKey::Connect { service: service.clone() },
+            Lookup::Ingress { service } => CacheKey::Ingress { service: service.clone() },
+            Lookup::Query { query } => CacheKey::Query { query: query.clone() },
+            Lookup::Apex | Lookup::NameServers => CacheKey::Service { service: CONSUL_SERVICE.to_owned(), tag: None },
+            _ => return Arc::default(),
+        };
+        if let Some(rows) = self.sets.get(&wanted) {
+            return rows.clone();
+        }
+        let rows = find(&self.seen, &wanted, self.only_passing);
+        if self.sets.len() >= SETS_MAX || self.kept + rows.len() > ROWS_MAX {
+            self.forget();
+        }
+        self.kept += rows.len();
+        self.sets.insert(wanted, rows.clone());
+        rows
+    }
+}
+
+fn find(seen: &RegistryView, wanted: &CacheKey, only_passing: bool) -> Arc<[HealthyInstance]> {
+    let (service, tag) = match wanted {
+        CacheKey::Service { service, tag } => (service, tag.as_deref()),
+        CacheKey::Connect { service } | CacheKey::Ingress { service } => (service, None),
+        CacheKey::Query { query } => return find_query(seen, query),
+    };
+    let RegistryView { registry, access, .. } = seen;
+    let Ok(name) = ServiceName::parse(service) else { return Arc::default() };
+    let healthy = |(node, instance): (&Arc<Node>, &Arc<Instance>)| {
+        if !may_see(access, node, instance) {
+            return None;
+        }
+        let weight = weight(registry, &node.name, instance, only_passing)?;
+        Some(HealthyInstance { node: node.clone(), instance: instance.clone(), weight })
+    };
+    match wanted {
+        CacheKey::Connect { .. } => return registry.mesh_service(&name).filter_map(healthy).collect(),
+        CacheKey::Ingress { .. } => return ingress(registry, service).into_iter().filter_map(healthy).collect(),
+        CacheKey::Service { .. } | CacheKey::Query { .. } => {}
+    }
+    let tagged =
+        |instance: &Instance| tag.is_none_or(|wanted| instance.tags.iter().any(|tag| tag.eq_ignore_ascii_case(wanted)));
+    registry.service(&name).filter(|(_, instance)| tagged(instance)).filter_map(healthy).collect()
+}
+
+/// The instances of a prepared query, which has its own rule for warnings and may have its own token.
+fn find_query(RegistryView { registry, access, acl }: &RegistryView, query: &str) -> Arc<[HealthyInstance]> {
+    let Ok(Some(Resolved { query, .. })) = registry.resolve_query(query) else { return Arc::default() };
+    let captured = match acl {
+        Some(acl) if !query.token.0.is_empty() => match acl.access(registry, Some(&Secret::new(&query.token.0))) {
+            Ok(access) => Some(access),
+            // The query's token does not exist any more, so it may see nothing.
+            Err(_) => return Arc::default(),
+        },
+        _ => None,
+    };
+    let access = captured.as_ref().unwrap_or(access);
+    let found =
+        matching_instances(registry, &query.service).into_iter().filter(|fit| may_see(access, fit.node, fit.instance));
+    let healthy =
+        |fit: Fit<'_>| HealthyInstance { node: fit.node.clone(), instance: fit.instance.clone(), weight: fit.weight };
+    found.map(healthy).collect()
+}
+
+/// Whether the query may see an instance and its node.
+fn may_see(access: &Access, node: &Node, instance: &Instance) -> bool {
+    may_see_node(access, node) && access.may(Resource::Service, instance.service.as_str(), Level::Read)
+}
+
+fn may_see_node(access: &Access, node: &Node) -> bool {
+    access.may(Resource::Node, node.name.as_str(), Level::Read)
+}
+
+/// The weight of an instance; `None` if it is not healthy.
+fn weight(registry: &Registry, node: &NodeName, instance: &Instance, only_passing: bool) -> Option<u16> {
+    let of_node = registry.checks_of(node, &InstanceId::none());
+    let of_instance = registry.checks_of(node, &instance.id);
+    let worst = of_node.chain(of_instance).map(|check| check.status).max().unwrap_or(CheckStatus::Passing);
+    match worst {
+        CheckStatus::Passing => Some(instance.weights.passing),
+        CheckStatus::Warning if only_passing => None,
+        CheckStatus::Warning => Some(instance.weights.warning),
+        CheckStatus::Critical => None,
+    }
+}
+
+/// Finds the rows for a lookup; `healthy` is the result of [`InstanceCache::healthy`].
+pub(super) fn find_rows<'a>(
+    RegistryView { registry, access, .. }: &'a RegistryView,
+    settings: &Settings,
+    lookup: &Lookup,
+    healthy: &'a [HealthyInstance],
+    asker: Asker<'_>,
+    dice: &mut fastrand::Rng,
+) -> Found<'a> {
+    match lookup {
+        Lookup::Apex | Lookup::NameServers => Found::Servers(servers(healthy)),
+        Lookup::Node { name } => {
+            let node = NodeName::parse(name).ok().and_then(|name| registry.node(&name));
+            let node = node.filter(|node| may_see_node(access, node));
+            node.map_or(Found::Nothing, |node| Found::Node(node_row(node)))
+        }
+        Lookup::Service { service, .. } | Lookup::Connect { service } | Lookup::Ingress { service } => {
+            Found::Instances {
+                rows: healthy.iter().map(instance_row).collect(),
+                order: Order::Shuffled,
+                ttl: settings.service_ttl.of(service),
+            }
+        }
+        Lookup::Query { query } => match registry.resolve_query(query) {
+            Ok(Some(Resolved { query, .. })) => {
+                let mut rows: Vec<&HealthyInstance> = healthy.iter().collect();
+                let near = asker.near(registry, &query.service.near);
+                if let Some(near) = &near {
+                    // Instances at equal distance share the load.
+                    dice.shuffle(&mut rows);
+                    sort_near(registry, near, &mut rows, |row| &row.node.name);
+                }
+                Found::Instances {
+                    rows: rows.into_iter().map(instance_row).collect(),
+                    order: if near.is_some() { Order::Given } else { Order::Shuffled },
+                    ttl: query.dns_ttl().unwrap_or_else(|| settings.service_ttl.of(&query.service.service)),
+                }
+            }
+            Ok(None) | Err(_) => Found::Nothing,
+        },
+        Lookup::Reverse(address) => names(registry, access, *address),
+        Lookup::Virtual { service } => {
+            virtual_address(registry, access, service).map_or(Found::Nothing, Found::Address)
+        }
+        // The name itself contains the address.
+        Lookup::Address(_) => Found::Nothing,
+        Lookup::ForeignDatacenter { .. } | Lookup::Unknown | Lookup::OutsideDomain => Found::Nothing,
+    }
+}
+
+/// The virtual address of a service in the mesh, if the query may see the service.
+fn virtual_address(registry: &Registry, access: &Access, service: &str) -> Option<IpAddr> {
+    let name = ServiceName::parse(service).ok()?;
+    let seen = access.allows(Resource::Service, name.as_str(), Level::Read);
+    registry.virtual_address(&name).filter(|_| seen).map(IpAddr::from)
+}
+
+fn node_row(node: &Node) -> NodeRow<'_> {
+    NodeRow { name: node.name.as_str(), address: &node.address, meta: &node.meta }
+}
+
+fn instance_row(row: &HealthyInstance) -> InstanceRow<'_> {
+    InstanceRow {
+        node: node_row(&row.node),
+        address: &row.instance.address,
+        port: row.instance.port,
+        weight: row.weight,
+    }
+}
+
+/// The nodes of the control nodes, each once; the rows are sorted by node.
+fn servers(healthy: &[HealthyInstance]) -> Vec<NodeRow<'_>> {
+    healthy.chunk_by(|one, two| one.node.name == two.node.name).map(|rows| node_row(&rows[0].node)).collect()
+}
+
+fn names<'a>(registry: &'a Registry, access: &Access, address: IpAddr) -> Found<'a> {
+    let is_at = |text: &str| text.parse() == Ok(address);
+    let nodes = registry.nodes().filter(|node| is_at(&node.address) && may_see_node(access, node));
+    let nodes: Vec<&str> = nodes.map(|node| node.name.as_str()).collect();
+    let mut services = Vec::new();
+    if nodes.is_empty() {
+        let at_address = |row: &&_| {
+            registry.members(row).any(|(node, instance)| is_at(&instance.address) && may_see(access, node, instance))
+        };
+        services = registry.services().filter(at_address).map(|row| row.name.as_str()).collect();
+    }
+    Found::Names { nodes, services }
+}

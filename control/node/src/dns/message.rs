@@ -1,0 +1,107 @@
+//! The messages by which a client agent has a server find the rows for a name. Pure, so that a fuzz target can include them.
+
+use std::net::IpAddr;
+
+use callboard_proto::dns::{Found, InstanceRow, Lookup, NodeRow, Order, ServiceTtl};
+use callboard_proto::text::{Meta, Text};
+use serde::{Deserialize, Serialize};
+
+/// What an agent asks, with the settings that the selection of rows depends on.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Question {
+    pub(super) lookup: Lookup,
+    pub(super) only_passing: bool,
+    pub(super) service_ttl: ServiceTtl,
+    /// The address of the client.
+    pub(super) client: IpAddr,
+}
+
+/// What a server found; see [`Found`].
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[doc(hidden)]
+pub enum FoundRows {
+    Nothing,
+    Node(FoundNode),
+    Instances { rows: Vec<FoundInstance>, order: Order, ttl: u32 },
+    Servers(Vec<FoundNode>),
+    Address(IpAddr),
+    Names { nodes: Vec<Text>, services: Vec<Text> },
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct FoundNode {
+    name: Text,
+    address: Text,
+    meta: Meta,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct FoundInstance {
+    node: FoundNode,
+    address: Text,
+    port: u16,
+    weight: u16,
+}
+
+impl FoundRows {
+    /// The same as rows of the registry.
+    pub(super) fn as_found(&self) -> Found<'_> {
+        match self {
+            FoundRows::Nothing => Found::Nothing,
+            FoundRows::Node(node) => Found::Node(node.as_row()),
+            FoundRows::Instances { rows, order, ttl } => {
+                Found::Instances { rows: rows.iter().map(FoundInstance::as_row).collect(), order: *order, ttl: *ttl }
+            }
+            FoundRows::Servers(nodes) => Found::Servers(nodes.iter().map(FoundNode::as_row).collect()),
+            FoundRows::Address(address) => Found::Address(*address),
+            FoundRows::Names { nodes, services } => Found::Names {
+                nodes: nodes.iter().map(|name| &**name).collect(),
+                services: services.iter().map(|name| &**name).collect(),
+            },
+        }
+    }
+}
+
+impl From<Found<'_>> for FoundRows {
+    fn from(found: Found<'_>) -> FoundRows {
+        match found {
+            Found::Nothing => FoundRows::Nothing,
+            Found::Node(node) => FoundRows::Node(node.into()),
+            Found::Instances { rows, order, ttl } => {
+                FoundRows::Instances { rows: rows.into_iter().map(FoundInstance::from).collect(), order, ttl }
+            }
+            Found::Servers(nodes) => FoundRows::Servers(nodes.into_iter().map(FoundNode::from).collect()),
+            Found::Address(address) => FoundRows::Address(address),
+            Found::Names { nodes, services } => FoundRows::Names {
+                nodes: nodes.into_iter().map(Text::from).collect(),
+                services: services.into_iter().map(Text::from).collect(),
+            },
+        }
+    }
+}
+
+impl FoundNode {
+    fn as_row(&self) -> NodeRow<'_> {
+        NodeRow { name: &self.name, address: &self.address, meta: &self.meta }
+    }
+}
+
+impl From<NodeRow<'_>> for FoundNode {
+    fn from(row: NodeRow<'_>) -> FoundNode {
+        FoundNode { name: row.name.into(), address: row.address.into(), meta: row.meta.clone() }
+    }
+}
+
+impl FoundInstance {
+    fn as_row(&self) -> InstanceRow<'_> {
+        let FoundInstance { node, address, port, weight } = self;
+        InstanceRow { node: node.as_row(), address, port: *port, weight: *weight }
+    }
+}
+
+impl From<InstanceRow<'_>> for FoundInstance {
+    fn from(row: InstanceRow<'_>) -> FoundInstance {
+        let InstanceRow { node, address, port, weight } = row;
+        FoundInstance { node: node.into(), address: address.into(), port, weight }
+    }
+}

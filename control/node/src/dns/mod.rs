@@ -1,0 +1,30 @@
+//! The DNS server for services, nodes and addresses in the registry.
+//!
+//! `callboard_proto::dns` parses names and builds records. Here, `udp` and `tcp` own the sockets, `wire` is the message
+//! format, `respond` answers queries from the registry, `find` selects rows, and `recursor` forwards other names. Rows
+//! that the DNS token may not see are treated as missing. Answers come from this node's present state and never wait
+//! for a leader. A client agent without a copy of the registry has a server select the rows (`remote`, `lookup`).
+
+mod context;
+mod counters;
+mod find;
+mod framing;
+mod lookup;
+mod message;
+mod options;
+mod recursor;
+mod remote;
+mod respond;
+mod serve;
+mod tcp;
+#[cfg(test)]
+mod tests;
+mod udp;
+mod wire;
+
+pub use counters::DnsCounters;
+pub use lookup::name_lookup;
+#[doc(hidden)]
+pub use message::{FoundRows, Question};
+pub use options::{DnsOptions, RecursorStrategy};
+pub use serve::serve;

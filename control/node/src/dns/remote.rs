@@ -1,0 +1,70 @@
+//! On a client agent without a copy of the registry: has a server find the rows for a name. While no server answers, the last
+//! rows count.
+
+use std::collections::HashMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use callboard_cluster::Cluster;
+use callboard_cluster::acl::Acl;
+use callboard_proto::dns::Lookup;
+use parking_lot::Mutex;
+use tracing::debug;
+
+use super::message::{FoundRows, Question};
+use super::options::DnsOptions;
+
+/// The most names whose last rows are remembered; beyond it, each new one replaces another.
+const REMEMBERED_MAX: usize = 4096;
+/// How many servers are asked.
+const TRIES: u32 = 2;
+
+/// Asks servers.
+pub(crate) struct Remote {
+    cluster: Cluster,
+    acl: Arc<Acl>,
+    last: Mutex<HashMap<Lookup, Arc<FoundRows>>>,
+}
+
+impl Remote {
+    pub(super) fn new(cluster: Cluster, acl: Arc<Acl>) -> Remote {
+        Remote { cluster, acl, last: Mutex::default() }
+    }
+
+    /// Whether a server has to be asked for the rows of a name.
+    pub(super) fn knows_more(lookup: &Lookup) -> bool {
+        !matches!(
+            lookup,
+            Lookup::Address(_) | Lookup::ForeignDatacenter { .. } | Lookup::Unknown | Lookup::OutsideDomain
+        )
+    }
+
+    /// The rows for a name; `None` if no server answers and the name was not looked up before.
+    pub(super) async fn find(&self, options: &DnsOptions, lookup: &Lookup, client: IpAddr) -> Option<Arc<FoundRows>> {
+        let question = Question {
+            lookup: lookup.clone(),
+            only_passing: options.only_passing,
+            service_ttl: options.settings.service_ttl.clone(),
+            client,
+        };
+        let question = postcard::to_allocvec(&question).ok()?;
+        let token = self.acl.dns_token();
+        for _ in 0..TRIES {
+            let rows = self.cluster.look_up(&token, &question).await;
+            let rows = rows.map_err(|error| error.to_string());
+            match rows.and_then(|rows| postcard::from_bytes::<FoundRows>(&rows).map_err(|error| error.to_string())) {
+                Ok(rows) => {
+                    let (rows, mut last) = (Arc::new(rows), self.last.lock());
+                    if last.len() >= REMEMBERED_MAX && !last.contains_key(lookup) {
+                        let other = last.keys().next().cloned();
+                        other.and_then(|other| last.remove(&other));
+                    }
+                    last.insert(lookup.clone(), rows.clone());
+                    return Some(rows);
+                }
+                Err(reason) => debug!(reason, "a server did not look up a name"),
+            }
+        }
+        self.last.lock().get(lookup).cloned()
+    }
+}

@@ -1,0 +1,280 @@
+//! Answers DNS messages from the registry without waiting.
+//!
+//! A query that needs other servers is returned as a [`Step`] and completed by `recursor`. Each socket task has its own
+//! [`Responder`], so there are no locks.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::{Instant, SystemTime, UNIX_EPOCH};
+
+use callboard_proto::dns::{Asked, Found, Lookup, Query, RecordType, Reply, Transport, answer};
+use callboard_registry::prepared_query::Asker;
+
+use super::context::{Shared, Source};
+use super::counters::{DnsCounters, add};
+use super::find::{InstanceCache, find_rows};
+use super::message::FoundRows;
+use super::options::DnsOptions;
+use super::remote::Remote;
+use super::wire::{Code, Head, Read, Rejected, Request, Writer, flag, read};
+
+/// The longest datagram in IPv4.
+const DATAGRAM_BYTES_MAX: u16 = 65_507;
+
+/// The transport of a message.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Carrier {
+    /// As a datagram.
+    Udp,
+    /// In a stream.
+    Tcp,
+}
+
+/// What to do with a message.
+pub(super) enum Step {
+    /// Send [`Responder::bytes`].
+    Send,
+    /// Send no response.
+    Ignore,
+    /// Forward it to the recursors.
+    Forward,
+    /// Have a server find the rows, then call [`Responder::answer_from`].
+    Ask(IpAddr),
+    /// Resolve [`Reply::hosts`], then call [`Responder::send`] with the response.
+    Resolve(Box<Reply>),
+}
+
+/// Answers questions from the registry.
+pub(super) struct Responder {
+    source: Source,
+    options: Arc<DnsOptions>,
+    counters: Arc<DnsCounters>,
+    rows: InstanceCache,
+    random: fastrand::Rng,
+    writer: Writer,
+    /// Whether a server finds the rows.
+    asks: bool,
+}
+
+impl Responder {
+    /// Creates a responder for one task.
+    pub(super) fn new(shared: &Shared) -> Responder {
+        let options = shared.options.clone();
+        Responder {
+            source: shared.source.clone(),
+            counters: shared.counters.clone(),
+            rows: InstanceCache::new((shared.source)(), options.only_passing),
+            random: fastrand::Rng::new(),
+            writer: Writer::new(options.compress),
+            asks: shared.remote.is_some(),
+            options,
+        }
+    }
+
+    /// The last response.
+    pub(super) fn bytes(&self) -> &[u8] {
+        self.writer.bytes()
+    }
+
+    /// Answers a message from `from`, or returns what is left to do.
+    pub(super) fn respond(&mut self, message: &[u8], carrier: Carrier, from: IpAddr) -> Step {
+        let begun = Instant::now();
+        let (step, record_type) = self.step(message, carrier, from);
+        if let (Step::Send, Some(record_type)) = (&step, record_type) {
+            let is_reverse = record_type == RecordType::Ptr;
+            let timings = if is_reverse { &self.counters.addresses } else { &self.counters.names };
+            timings.record(begun);
+        }
+        step
+    }
+
+    /// Returns the type of a readable question, too.
+    fn step(&mut self, message: &[u8], carrier: Carrier, from: IpAddr) -> (Step, Option<RecordType>) {
+        let request = match read(message) {
+            Read::Request(request) => request,
+            Read::Rejected(rejected) => return (self.reject(&rejected), None),
+            Read::Ignored => {
+                add(&self.counters.ignored);
+                return (Step::Ignore, None);
+            }
+        };
+        (self.answer(&request, carrier, from), Some(request.record_type))
+    }
+
+    fn answer(&mut self, request: &Request<'_>, carrier: Carrier, from: IpAddr) -> Step {
+        let options = self.options.clone();
+        let asked = options.zone.lookup(&request.name);
+        if asked.lookup == Lookup::OutsideDomain && !options.recursors.is_empty() {
+            return Step::Forward;
+        }
+        if self.asks && Remote::knows_more(&asked.lookup) {
+            return Step::Ask(from);
+        }
+        self.rows.update((self.source)());
+        let healthy = self.rows.healthy(&asked.lookup);
+        let asker = Asker { agent: options.node.as_ref(), address: Some(from) };
+        let (seen, dice) = (self.rows.seen(), &mut self.random);
+        let found = find_rows(seen, &options.settings, &asked.lookup, &healthy, asker, dice);
+        match compose(&options, request, carrier, &asked, found, self.random.u64(..)) {
+            Ok(reply) => {
+                self.send(request, carrier, reply);
+                Step::Send
+            }
+            Err(step) => step,
+        }
+    }
+
+    /// Answers a message from rows that a server found.
+    pub(super) fn answer_from(&mut self, request: &Request<'_>, carrier: Carrier, rows: &FoundRows) -> Step {
+        let options = self.options.clone();
+        let asked = options.zone.lookup(&request.name);
+        match compose(&options, request, carrier, &asked, rows.as_found(), self.random.u64(..)) {
+            Ok(reply) => {
+                self.send(request, carrier, reply);
+                Step::Send
+            }
+            Err(step) => step,
+        }
+    }
+
+    /// The records of a host name within the zone, and the host names that they refer to.
+    pub(super) fn own_records(&mut self, host: &str, record_type: RecordType) -> Reply {
+        let options = self.options.clone();
+        let asked = options.zone.lookup(host);
+        self.rows.update((self.source)());
+        let healthy = self.rows.healthy(&asked.lookup);
+        let asker = Asker { agent: options.node.as_ref(), address: None };
+        let (seen, dice) = (self.rows.seen(), &mut self.random);
+        let found = find_rows(seen, &options.settings, &asked.lookup, &healthy, asker, dice);
+        let random = self.random.u64(..);
+        let query = Query { name: host, record_type, transport: Transport::Tcp, random, serial: serial() };
+        answer(&options.zone, &options.settings, &query, &asked, found)
+    }
+
+    /// The same from rows that a server found.
+    pub(super) fn own_records_from(&mut self, host: &str, record_type: RecordType, rows: &FoundRows) -> Reply {
+        let options = self.options.clone();
+        let random = self.random.u64(..);
+        let query = Query { name: host, record_type, transport: Transport::Tcp, random, serial: serial() };
+        answer(&options.zone, &options.settings, &query, &options.zone.lookup(host), rows.as_found())
+    }
+
+    /// Writes a response, truncated to fit, and counts it.
+    pub(super) fn send(&mut self, request: &Request<'_>, carrier: Carrier, mut reply: Reply) {
+        let size_max = transport(request, carrier).size_max();
+        let mut head = self.head(request);
+        head.code = reply.code.into();
+        if reply.authoritative {
+            head.flags |= flag::AUTHORITATIVE;
+        }
+        let whole = reply.view().answers().len();
+        let mut measured = 0;
+        let flags = |truncated| if truncated { flag::TRUNCATED } else { 0 };
+        let writer = &mut self.writer;
+        let head = Head { flags: head.flags | flags(reply.truncated), ..head };
+        let mut length = 0;
+        reply.trim(size_max, |view| {
+            measured += 1;
+            length = writer.reply(&head, view);
+            length
+        });
+        // If the first attempt fitted, it is already written.
+        if measured > 1 || length > size_max {
+            let head = Head { flags: head.flags | flags(reply.truncated), ..head };
+            length = self.writer.reply(&head, reply.view());
+        }
+        if length > size_max {
+            // With an extremely long domain, even a response without records may be too long.
+            self.writer.bare(&Head { flags: head.flags | flag::TRUNCATED, ..head });
+        }
+        if reply.truncated || reply.view().answers().len() < whole || length > size_max {
+            add(&self.counters.truncated);
+        }
+        self.counters.count(Some(request.record_type), head.code);
+    }
+
+    /// Writes a SERVFAIL response.
+    pub(super) fn fail(&mut self, request: &Request<'_>) {
+        let head = Head { code: Code::SERV_FAIL, ..self.head(request) };
+        self.writer.bare(&head);
+        self.counters.count(Some(request.record_type), head.code);
+    }
+
+    /// Writes a truncated response without records, so that the client retries over TCP.
+    pub(super) fn truncate(&mut self, request: &Request<'_>, code: Code) {
+        let head = self.head(request);
+        self.writer.bare(&Head { code, flags: head.flags | flag::TRUNCATED, ..head });
+        add(&self.counters.truncated);
+        self.counters.count(Some(request.record_type), code);
+    }
+
+    fn reject(&mut self, rejected: &Rejected<'_>) -> Step {
+        self.writer.bare(&Head {
+            id: rejected.id,
+            flags: self.flags(rejected.flags) | (rejected.flags & flag::OPCODE),
+            code: rejected.code,
+            question: rejected.question,
+            name: "",
+            edns: rejected.edns,
+        });
+        self.counters.count(rejected.record_type, rejected.code);
+        Step::Send
+    }
+
+    fn head<'a>(&self, request: &'a Request<'a>) -> Head<'a> {
+        Head {
+            id: request.id,
+            flags: self.flags(request.flags),
+            code: Code::NO_ERROR,
+            question: request.question,
+            name: &request.name,
+            edns: request.edns,
+        }
+    }
+
+    /// The flags of every response: two are copied from the query, one says whether recursion is available.
+    fn flags(&self, asked: u16) -> u16 {
+        let recurses = if self.options.recursors.is_empty() { 0 } else { flag::RECURSION_AVAILABLE };
+        (asked & (flag::RECURSION_DESIRED | flag::CHECKING_DISABLED)) | recurses
+    }
+}
+
+/// The reply to a question whose rows were found, or what other servers have to do for it.
+fn compose(
+    options: &DnsOptions,
+    request: &Request<'_>,
+    carrier: Carrier,
+    asked: &Asked<'_>,
+    found: Found<'_>,
+    random: u64,
+) -> Result<Reply, Step> {
+    let recurses = !options.recursors.is_empty();
+    if recurses && matches!(&found, Found::Names { nodes, services } if nodes.is_empty() && services.is_empty()) {
+        return Err(Step::Forward);
+    }
+    let query = Query {
+        name: &request.name,
+        record_type: request.record_type,
+        transport: transport(request, carrier),
+        random,
+        serial: serial(),
+    };
+    let reply = answer(&options.zone, &options.settings, &query, asked, found);
+    if request.record_type != RecordType::Cname && reply.hosts().iter().any(|host| options.can_resolve(host)) {
+        return Err(Step::Resolve(Box::new(reply)));
+    }
+    Ok(reply)
+}
+
+/// The transport and the longest response that the client accepts.
+pub(super) fn transport(request: &Request<'_>, carrier: Carrier) -> Transport {
+    match carrier {
+        Carrier::Udp => Transport::Udp { edns: request.edns.map(|edns| edns.size.min(DATAGRAM_BYTES_MAX)) },
+        Carrier::Tcp => Transport::Tcp,
+    }
+}
+
+/// The serial number of the zone: seconds since 1970, which may wrap around.
+fn serial() -> u32 {
+    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs() as u32)
+}

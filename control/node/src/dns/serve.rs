@@ -1,0 +1,83 @@
+//! Starts the tasks of the DNS sockets and drains them when the node stops.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use callboard_cluster::Cluster;
+use callboard_cluster::acl::Acl;
+use tokio::net::{TcpListener, UdpSocket};
+use tokio::sync::Semaphore;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+use tracing::warn;
+
+use super::context::{RegistryView, Shared, Source};
+use super::counters::DnsCounters;
+use super::options::DnsOptions;
+use super::remote::Remote;
+use super::{tcp, udp};
+
+/// The most queries that wait for recursors.
+const WAITING_MAX: usize = 1024;
+/// The most tasks that read one UDP socket.
+const READERS_MAX: usize = 4;
+/// How long open queries may take when the node stops.
+const DRAIN_MAX: Duration = Duration::from_secs(2);
+
+/// Answers queries until `stop` is cancelled, then gives open ones `DRAIN_MAX` to finish.
+pub async fn serve(
+    cluster: Cluster,
+    acl: Arc<Acl>,
+    options: DnsOptions,
+    counters: Arc<DnsCounters>,
+    udp: Vec<UdpSocket>,
+    tcp: Vec<TcpListener>,
+    stop: CancellationToken,
+) {
+    let remote = cluster.observes().then(|| Arc::new(Remote::new(cluster.clone(), acl.clone())));
+    let source = move || {
+        let registry = cluster.registry();
+        let access = acl.dns_access(&registry);
+        RegistryView::new(registry, access, &acl)
+    };
+    serve_from(Arc::new(source), remote, options, counters, udp, tcp, stop).await;
+}
+
+/// Like [`serve`], with any source of registry states.
+pub(super) async fn serve_from(
+    source: Source,
+    remote: Option<Arc<Remote>>,
+    options: DnsOptions,
+    counters: Arc<DnsCounters>,
+    udp: Vec<UdpSocket>,
+    tcp: Vec<TcpListener>,
+    stop: CancellationToken,
+) {
+    let shared = Shared {
+        source,
+        remote,
+        options: Arc::new(options),
+        counters,
+        waiting: Arc::new(Semaphore::new(WAITING_MAX)),
+        tasks: TaskTracker::new(),
+        stop: stop.clone(),
+    };
+    let readers = std::thread::available_parallelism().map_or(1, usize::from).min(READERS_MAX);
+    for socket in udp {
+        // Several tasks read one socket. With SO_REUSEPORT and a socket each, a second process could bind the same port
+        // unnoticed.
+        let socket = Arc::new(socket);
+        for _ in 0..readers {
+            shared.tasks.spawn(udp::read(shared.clone(), socket.clone()));
+        }
+    }
+    let slots = Arc::new(Semaphore::new(shared.options.connections_max));
+    for listener in tcp {
+        shared.tasks.spawn(tcp::accept(shared.clone(), listener, slots.clone()));
+    }
+    stop.cancelled().await;
+    shared.tasks.close();
+    if tokio::time::timeout(DRAIN_MAX, shared.tasks.wait()).await.is_err() {
+        warn!(left = shared.tasks.len(), "stopped before all open DNS queries were answered");
+    }
+}

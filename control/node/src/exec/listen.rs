@@ -1,0 +1,161 @@
+//! Receives announcements of jobs and runs several jobs at a time.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use callboard_cluster::Cluster;
+use callboard_cluster::acl::Acl;
+use callboard_proto::NodeName;
+use callboard_proto::acl::Fallback;
+use callboard_proto::api::event::UserEvent;
+use parking_lot::Mutex;
+use tokio::sync::{Semaphore, mpsc};
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+use tracing::{debug, info, warn};
+
+use super::job_store::{JobStore, JobStoreError};
+use super::protocol::{Job, JobCall, Part};
+use super::run::{NO_CODE, run};
+
+/// The most announcements that may wait; others are dropped.
+const CALLS_MAX: usize = 64;
+/// The most programs that run at once; others are refused.
+const JOBS_MAX: usize = 16;
+
+/// Runs remote jobs on this node; clones share the running jobs.
+#[derive(Clone)]
+pub struct Exec {
+    cluster: Cluster,
+    acl: Arc<Acl>,
+    node: NodeName,
+    /// The keys of the jobs that are running.
+    running: Arc<Mutex<HashSet<String>>>,
+    slots: Arc<Semaphore>,
+}
+
+impl Exec {
+    /// Creates the runner; [`listen`] passes it the announcements.
+    #[must_use]
+    pub fn new(cluster: Cluster, acl: Arc<Acl>, node: NodeName) -> Exec {
+        Exec { cluster, acl, node, running: Arc::default(), slots: Arc::new(Semaphore::new(JOBS_MAX)) }
+    }
+
+    /// The channel for announcements.
+    #[must_use]
+    pub fn calls() -> (mpsc::Sender<UserEvent>, mpsc::Receiver<UserEvent>) {
+        mpsc::channel(CALLS_MAX)
+    }
+
+    /// Starts the announced job in a task of its own.
+    async fn start_job(&self, event: &UserEvent, jobs: &TaskTracker, stop: &CancellationToken) {
+        let call = match event
+            .bytes()
+            .map_err(|error| error.to_string())
+            .and_then(|payload| JobCall::read(&payload).map_err(|error| error.to_string()))
+        {
+            Ok(call) => call,
+            Err(reason) => {
+                warn!(event = event.id, reason, "invalid call for remote execution; ignored");
+                return;
+            }
+        };
+        let store = JobStore::new(self.cluster.clone(), self.acl.clone(), self.node.clone(), call, stop.clone());
+        let Some(running) = RunningJob::start(&self.running, store.keys().job()) else {
+            debug!(session = store.session(), "the job is already running; call ignored");
+            return;
+        };
+        let job = match acknowledge(&store).await {
+            Ok(job) => job,
+            Err(error @ (JobStoreError::RunningJob | JobStoreError::Gone)) => {
+                debug!(session = store.session(), error = &error as &dyn std::error::Error, "job ignored");
+                return;
+            }
+            Err(error) => {
+                warn!(session = store.session(), error = &error as &dyn std::error::Error, "could not start the job");
+                return;
+            }
+        };
+        let Ok(slot) = self.slots.clone().try_acquire_owned() else {
+            refuse(&store).await;
+            return;
+        };
+        let stop = stop.clone();
+        jobs.spawn(async move {
+            info!(session = store.session(), "running a remote command");
+            match run(&store, job, &stop).await {
+                Ok(code) => info!(session = store.session(), code, "remote command exited"),
+                Err(error) => {
+                    let error = &error as &dyn std::error::Error;
+                    warn!(session = store.session(), error, "remote command stopped");
+                }
+            }
+            drop((running, slot));
+        });
+    }
+}
+
+/// Reads a job and acknowledges it.
+async fn acknowledge(store: &JobStore) -> Result<Job, JobStoreError> {
+    let job = store.job().await?;
+    store.write(Part::Ack, b"").await?;
+    Ok(job)
+}
+
+/// Reports that too many jobs are running.
+async fn refuse(store: &JobStore) {
+    let text = format!("callboard: {JOBS_MAX} remote commands are already running on this node\n");
+    let report = async {
+        store.write(Part::Out(0), text.as_bytes()).await?;
+        store.write(Part::Exit, NO_CODE.to_string().as_bytes()).await
+    };
+    warn!(session = store.session(), max = JOBS_MAX, "too many remote commands are running; job refused");
+    if let Err(error) = report.await {
+        debug!(session = store.session(), error = &error as &dyn std::error::Error, "could not report the refusal");
+    }
+}
+
+/// Marks a job as running, so that it does not start twice.
+struct RunningJob {
+    all: Arc<Mutex<HashSet<String>>>,
+    key: String,
+}
+
+impl RunningJob {
+    fn start(all: &Arc<Mutex<HashSet<String>>>, key: String) -> Option<RunningJob> {
+        all.lock().insert(key.clone()).then(|| RunningJob { all: all.clone(), key })
+    }
+}
+
+impl Drop for RunningJob {
+    fn drop(&mut self) {
+        self.all.lock().remove(&self.key);
+    }
+}
+
+/// Runs announced jobs until `stop` is cancelled, then stops their programs.
+pub async fn listen(exec: Exec, mut calls: mpsc::Receiver<UserEvent>, stop: CancellationToken) {
+    // Also when access control is off.
+    if exec.acl.fallback() == Fallback::Allow {
+        warn!(
+            "remote execution is enabled (disable_remote_exec = false) and no ACL restricts it: any client of the HTTP \
+             API of any node can run commands on this host"
+        );
+    }
+    let jobs = TaskTracker::new();
+    loop {
+        let received = async {
+            match calls.recv().await {
+                Some(event) => exec.start_job(&event, &jobs, &stop).await,
+                // The channel is closed, but programs may still run.
+                None => stop.cancelled().await,
+            }
+        };
+        tokio::select! {
+            () = stop.cancelled() => break,
+            () = received => {}
+        }
+    }
+    jobs.close();
+    jobs.wait().await;
+}

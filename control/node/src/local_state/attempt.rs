@@ -1,0 +1,53 @@
+//! A write that is under way. If the agent is killed meanwhile, the registry may have the write although its end was not
+//! stored here: the attempt tells which entries to compare after the next start. Pure.
+
+use callboard_proto::Index;
+use callboard_registry::Command;
+use serde::{Deserialize, Serialize};
+
+use super::entry::{Key, Writer};
+
+/// Identifies an attempt, also among those of earlier runs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) struct AttemptId(u64);
+
+impl AttemptId {
+    pub(super) fn random() -> AttemptId {
+        AttemptId(fastrand::u64(..))
+    }
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(super) struct Attempt {
+    pub(super) keys: Vec<Key>,
+    /// Whether it deregisters them.
+    pub(super) removes: bool,
+    pub(super) writer: Writer,
+    /// For a burst, in place of keys: it registers services that are created after this index.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) after: Option<Index>,
+}
+
+impl Attempt {
+    /// `None` for the status of a check: the registry knows the newest.
+    pub(super) fn of(command: &Command, writer: &Writer) -> Option<Attempt> {
+        let (keys, removes) = match command {
+            Command::Register(registration) => {
+                let service = registration.instance.as_ref().map(|instance| &instance.id);
+                let checks = registration.checks.iter().map(|new| &new.check);
+                let checks = checks.filter(|check| service != Some(&check.instance));
+                let checks = checks.map(|check| Key::Check(check.id.clone()));
+                (service.cloned().map(Key::Service).into_iter().chain(checks).collect(), false)
+            }
+            Command::DeregisterInstance { id, .. } => (vec![Key::Service(id.clone())], true),
+            Command::DeregisterCheck { id, .. } => (vec![Key::Check(id.clone())], true),
+            _ => return None,
+        };
+        Some(Attempt { keys, removes, writer: writer.clone(), after: None })
+    }
+
+    /// The attempt of a burst that begins after an index.
+    pub(super) fn of_burst(after: Index, writer: &Writer) -> Attempt {
+        Attempt { keys: Vec::new(), removes: false, writer: writer.clone(), after: Some(after) }
+    }
+}

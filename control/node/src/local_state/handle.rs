@@ -1,0 +1,538 @@
+//! The handle of the local state: clients' writes go through it to the registry.
+//!
+//! With a leader, a write is stored here once the registry has it. Without one, it is stored for `sync`, which writes it
+//! as soon as there is a leader. Both refuse what does not fit the state. The services of a `burst` are stored shortly after
+//! their clients were answered.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
+
+use callboard_cluster::acl::{Acl, Secret};
+use callboard_cluster::identity::Identity;
+use callboard_cluster::{Cluster, Error};
+use callboard_proto::api::check::NewCheck;
+use callboard_proto::api::query::Consistency;
+use callboard_proto::text::Text;
+use callboard_proto::{CheckId, Instance, InstanceId};
+use callboard_registry::{ChangedTopics, Command, Outcome, Refusal, Registry};
+use parking_lot::Mutex;
+use tokio::sync::{Notify, RwLock};
+use tracing::{debug, warn};
+
+use super::adopt::{is_new_service, registered_on};
+use super::attempt::{Attempt, AttemptId};
+use super::burst::{Admission, Burst, STORE_INTERVAL};
+use super::effect::{Effect, added, after};
+use super::entries::Entries;
+use super::entry::{Entry, Key, Registered, Writer, same_check, same_service};
+use super::files::Files;
+use super::journal::Survives;
+use super::record::Record;
+use super::run_to_end::RunToEnd;
+
+/// How long a leader must have been silent before a client is answered without it.
+const SILENCE_MAX: Duration = Duration::from_secs(3);
+/// How often a waiting write checks for that.
+const LOOK_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The pause after the entries of a burst could not be stored.
+const STORE_RETRY: Duration = Duration::from_secs(5);
+/// How long a leaving node waits for running writes.
+const PAUSE_MAX: Duration = Duration::from_secs(1);
+/// How the leader's answer begins when a token lacks a permission.
+const DENIED: &str = "Permission denied";
+
+/// Where a write is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Written {
+    /// In the registry, visible on this node.
+    Registry,
+    /// On this node only; the registry gets it as soon as there is a leader.
+    Locally,
+}
+
+/// Why a write failed.
+#[derive(Debug, thiserror::Error)]
+pub enum WriteError {
+    /// The registry refuses it. Nothing was written.
+    #[error(transparent)]
+    Cluster(#[from] Error),
+    /// The data folder cannot be written. The registry may have the write.
+    #[error("local state was not stored: {0}")]
+    Store(#[from] std::io::Error),
+}
+
+/// Where the local state is stored.
+#[derive(Debug)]
+pub struct Folder {
+    /// The folder.
+    pub path: PathBuf,
+    /// Whether a release without local state ran since it was written.
+    pub outdated: bool,
+}
+
+/// How the beginning of a write is recorded.
+#[derive(Clone, Copy)]
+enum Begun {
+    Alone(AttemptId),
+    InBurst,
+}
+
+/// The handle; clones share one state.
+#[derive(Clone)]
+pub struct LocalState {
+    pub(super) shared: Arc<Shared>,
+}
+
+pub(super) struct Shared {
+    pub(super) cluster: Cluster,
+    pub(super) identity: Arc<Identity>,
+    acl: Arc<Acl>,
+    pub(super) entries: Mutex<Entries>,
+    /// `None` keeps the state in memory, like the registry in `-dev` mode.
+    files: Option<Files>,
+    /// Writers of the registry: those of clients share it, `sync` excludes them.
+    pub(super) turn: Arc<RwLock<()>>,
+    /// Writes whose clients were answered before their end. They may still take effect.
+    unsettled: AtomicUsize,
+    /// Whether the registry may lack something.
+    pub(super) ahead: AtomicBool,
+    /// Whether the registry may have newer writes: the agent was killed before this start, or an earlier release ran.
+    pub(super) killed: bool,
+    /// Writes that were under way when the agent was killed, until the registry is known.
+    interrupted: Mutex<BTreeMap<AttemptId, Attempt>>,
+    burst: Mutex<Burst>,
+    /// Whether the local state lacks entries that the registry may have.
+    pub(super) incomplete: AtomicBool,
+    /// Wakes `sync`.
+    pub(super) wake: Notify,
+}
+
+impl LocalState {
+    /// Opens the local state. The first time, and after an earlier release ran, it takes over what the copy of the registry
+    /// in the data folder has for this node. The copy may lack the last writes, which the first sync adds.
+    ///
+    /// # Errors
+    /// If the folder cannot be created or read.
+    pub async fn open(
+        cluster: Cluster,
+        acl: Arc<Acl>,
+        identity: Arc<Identity>,
+        folder: Option<Folder>,
+    ) -> std::io::Result<LocalState> {
+        let node = identity.node_name.clone();
+        let outdated = folder.as_ref().is_some_and(|folder| folder.outdated);
+        let (files, stored) = folder.map(|folder| Files::open(folder.path)).transpose()?.unzip();
+        let (mut entries, mut killed, mut incomplete) = (Entries::new(node.clone(), BTreeMap::new()), false, false);
+        let mut interrupted = BTreeMap::new();
+        if let (Some(files), Some(stored)) = (&files, stored) {
+            killed = stored.killed || outdated;
+            interrupted = stored.interrupted;
+            entries = Entries::new(node.clone(), stored.entries);
+            if stored.incomplete || outdated {
+                // Until `complete` has succeeded, also if the agent is killed before.
+                files.set_incomplete()?;
+                let registry = cluster.registry();
+                // In a new data folder, nothing was registered, whatever the registry has under the name of this node.
+                incomplete = stored.used || registry.node(&node).is_some();
+                let adopted = entries.adopt(registered_on(&registry, &node));
+                files.journal.append(records(&entries, &adopted), Survives::PowerFailure).await?;
+                if !incomplete {
+                    files.set_complete()?;
+                }
+            }
+        }
+        let shared = Shared {
+            cluster,
+            identity,
+            acl,
+            entries: Mutex::new(entries),
+            files,
+            turn: Arc::default(),
+            unsettled: AtomicUsize::new(0),
+            ahead: AtomicBool::new(true),
+            killed,
+            interrupted: Mutex::new(interrupted),
+            burst: Mutex::default(),
+            incomplete: AtomicBool::new(incomplete),
+            wake: Notify::new(),
+        };
+        Ok(LocalState { shared: Arc::new(shared) })
+    }
+
+    /// Takes over what the leader's registry has for this node, if the local state lacks entries.
+    pub(super) async fn complete(&self, registry: &Registry) -> Result<(), WriteError> {
+        if !self.shared.incomplete.swap(false, Ordering::AcqRel) {
+            return Ok(());
+        }
+        let found = registered_on(registry, &self.shared.identity.node_name);
+        let adopted = self.shared.entries.lock().adopt(found);
+        self.store(adopted).await?;
+        self.shared.files.as_ref().map_or(Ok(()), Files::set_complete)?;
+        Ok(())
+    }
+
+    /// Takes over what the leader's registry has of writes that a kill interrupted.
+    pub(super) async fn take_over_interrupted(&self, registry: &Registry) -> Result<(), WriteError> {
+        let (ids, attempts): (Vec<_>, Vec<_>) =
+            std::mem::take(&mut *self.shared.interrupted.lock()).into_iter().unzip();
+        let changed = self.shared.entries.lock().take_over(&attempts, registry);
+        self.store(changed).await?;
+        ids.into_iter().for_each(|id| self.end(id));
+        Ok(())
+    }
+
+    /// The registry as it will be when everything on this node is written to it.
+    #[must_use]
+    pub fn view(&self) -> Arc<Registry> {
+        let registry = self.shared.cluster.registry();
+        if !self.shared.ahead.load(Ordering::Acquire) {
+            return registry;
+        }
+        let missing = self.shared.entries.lock().missing_in(&registry, || self.shared.identity.node());
+        if missing.is_empty() {
+            return registry;
+        }
+        let mut view = (*registry).clone();
+        for command in missing.into_iter().flat_map(|(_, commands)| commands) {
+            view.apply(command, &mut ChangedTopics::default());
+        }
+        Arc::new(view)
+    }
+
+    /// Writes a registration, a deregistration or the status of a check on this node.
+    ///
+    /// # Errors
+    /// If the registry refuses it, or the data folder cannot be written.
+    pub async fn write(&self, writer: Writer, command: Command) -> Result<Written, WriteError> {
+        let command = Arc::new(command);
+        let write = {
+            let (local, writer, command) = (self.clone(), writer.clone(), command.clone());
+            async move |answer: Answer| {
+                let mut begun = match local.begin(&writer, &command).await {
+                    Ok(begun) => begun,
+                    Err(error) => return answer.take().then_some(Err(error)),
+                };
+                let done = local.write_to_registry(&writer, &command, &answer, &mut begun).await;
+                match begun {
+                    Some(Begun::Alone(id)) => local.end(id),
+                    Some(Begun::InBurst) => local.shared.burst.lock().leave(),
+                    None => {}
+                }
+                done
+            }
+        };
+        match self.attempt(write).await {
+            Some(Err(WriteError::Cluster(error))) if !is_final(&error) => {
+                debug!(error = &error as &dyn std::error::Error, "keeping a write on this node until it succeeds");
+            }
+            Some(done) => return done,
+            None => {}
+        }
+        self.keep(writer, Arc::unwrap_or_clone(command)).await
+    }
+
+    /// Records that a write begins, for the case that the agent is killed before its end is stored.
+    /// After a power failure, an interrupted registration may be removed again.
+    async fn begin(&self, writer: &Writer, command: &Command) -> Result<Option<Begun>, WriteError> {
+        let Some(files) = &self.shared.files else { return Ok(None) };
+        if self.may_join_burst(command) {
+            match self.shared.burst.lock().admit(writer, Instant::now()) {
+                Admission::Joined => return Ok(Some(Begun::InBurst)),
+                Admission::Begin => drop(tokio::spawn(self.clone().store_burst(writer.clone()))),
+                Admission::Alone => {}
+            }
+        }
+        let Some(attempt) = Attempt::of(command, writer) else { return Ok(None) };
+        let id = AttemptId::random();
+        files.journal.append(vec![Record::Begin(id, attempt)], Survives::Kill).await?;
+        Ok(Some(Begun::Alone(id)))
+    }
+
+    /// A start takes over only services of which it has no entry.
+    fn may_join_burst(&self, command: &Command) -> bool {
+        let Shared { cluster, entries, .. } = &*self.shared;
+        let is_unknown = |id: &InstanceId| entries.lock().get(&Key::Service(id.clone())).is_none();
+        let Command::Register(registration) = command else { return false };
+        cluster.is_sole_leader()
+            && registration.instance.as_ref().is_some_and(|instance| is_unknown(&instance.id))
+            && is_new_service(command, &cluster.registry())
+    }
+
+    /// Stores the attempt of a burst, and then its entries until it ends.
+    async fn store_burst(self, writer: Writer) {
+        let Shared { cluster, files: Some(files), burst, .. } = &*self.shared else { return };
+        let (id, attempt) = (AttemptId::random(), Attempt::of_burst(cluster.registry().index(), &writer));
+        let mut stored = files.journal.append(vec![Record::Begin(id, attempt)], Survives::PowerFailure).await;
+        if stored.is_ok() {
+            *burst.lock() = Burst::Open { writer: Some(writer), running: 0, unstored: Vec::new() };
+        }
+        let mut keys = Vec::new();
+        loop {
+            if let Err(error) = &stored {
+                warn!(
+                    error = error as &dyn std::error::Error,
+                    "could not store new services in the local state; retrying"
+                );
+                // Further registrations store themselves, and report the error.
+                burst.lock().fail(keys);
+            }
+            tokio::time::sleep(if stored.is_ok() { STORE_INTERVAL } else { STORE_RETRY }).await;
+            let Some(unstored) = burst.lock().take() else { return self.end(id) };
+            keys = unstored;
+            stored = self.store_with(&keys, None).await;
+        }
+    }
+
+    /// Records that a write has ended. If that is lost, the next start compares entries needlessly.
+    fn end(&self, id: AttemptId) {
+        if let Some(files) = &self.shared.files {
+            drop(files.journal.append(vec![Record::End(id)], Survives::Kill));
+        }
+    }
+
+    /// Returns `None` if the client was answered meanwhile. Takes `begun` if its end is stored with the result.
+    async fn write_to_registry(
+        &self,
+        writer: &Writer,
+        command: &Command,
+        answer: &Answer,
+        begun: &mut Option<Begun>,
+    ) -> Option<Result<Written, WriteError>> {
+        // With what the registry has lost: the command may add to it.
+        let before = self.view();
+        let outcome = self.propose(writer, command.clone()).await;
+        if !answer.take() {
+            return None;
+        }
+        if let Err(error) = outcome {
+            return Some(Err(error.into()));
+        }
+        // An earlier write that may still take effect must not bring back what this one removes.
+        let settled = self.shared.unsettled.load(Ordering::Acquire) == 0;
+        let registry = self.shared.cluster.registry();
+        let added = added(&before, command, &registry);
+        let is_added = added.is_some();
+        let changed = match added.and_then(|rows| self.add(rows, writer, settled)) {
+            Some(key) => vec![key],
+            None => {
+                let after = if is_added { None } else { after(&before, command).ok() };
+                let (after, written) = (after.as_ref().unwrap_or(&registry), Some(&*registry).filter(|_| settled));
+                self.record(command, &Effect { before: &before, after, written }, writer)
+            }
+        };
+        // The states are freed before the wait for the disk.
+        drop((before, registry));
+        let ended = match *begun {
+            Some(Begun::InBurst) if is_added => {
+                self.shared.burst.lock().add(changed);
+                return Some(Ok(Written::Registry));
+            }
+            Some(Begun::Alone(id)) if !changed.is_empty() => begun.take().and(Some(Record::End(id))),
+            _ => None,
+        };
+        Some(self.store_with(&changed, ended).await.map(|()| Written::Registry).map_err(WriteError::from))
+    }
+
+    /// Stores a write for `sync`, without waiting for a leader.
+    ///
+    /// # Errors
+    /// If it does not fit what this node knows, or the data folder cannot be written.
+    pub async fn keep(&self, writer: Writer, command: Command) -> Result<Written, WriteError> {
+        let before = self.view();
+        let after = after(&before, &command).map_err(Error::Refused)?;
+        let effect = Effect { before: &before, after: &after, written: None };
+        self.store(self.record(&command, &effect, &writer)).await?;
+        self.shared.wake.notify_one();
+        Ok(Written::Locally)
+    }
+
+    /// Forgets the entries of a registration: its application keeps them registered.
+    ///
+    /// # Errors
+    /// If the data folder cannot be written.
+    pub async fn disown(&self, instance: Option<&InstanceId>, checks: &[CheckId]) -> Result<(), WriteError> {
+        let services = instance.cloned().map(Key::Service).into_iter();
+        let keys: Vec<Key> = services.chain(checks.iter().cloned().map(Key::Check)).collect();
+        let known = {
+            let mut entries = self.shared.entries.lock();
+            keys.into_iter().filter(|key| entries.remove(key)).collect()
+        };
+        self.store(known).await
+    }
+
+    /// Whether a check was registered with this agent.
+    #[must_use]
+    pub fn has_check(&self, id: &CheckId) -> bool {
+        let view = self.view();
+        let row = view.check(&self.shared.identity.node_name, id.as_str());
+        row.is_some_and(|row| self.shared.entries.lock().check(&row.instance, id).is_some())
+    }
+
+    /// Whether a service and checks are registered with this agent as given.
+    #[must_use]
+    pub fn holds(&self, instance: Option<&Instance>, checks: &[NewCheck]) -> bool {
+        let entries = self.shared.entries.lock();
+        instance.is_none_or(|wanted| entries.service(&wanted.id).is_some_and(|known| same_service(wanted, known)))
+            && checks.iter().all(|new| {
+                entries.check(&new.check.instance, &new.check.id).is_some_and(|known| same_check(&new.check, known))
+            })
+    }
+
+    /// Runs a write of the registry to its end, also if the client is gone. Returns `None` when there is no leader: the
+    /// write may still take effect, and nothing else is written before its end is known.
+    pub async fn attempt<T, F>(&self, write: impl FnOnce(Answer) -> F) -> Option<T>
+    where
+        T: Send + 'static,
+        F: Future<Output = Option<T>> + Send + 'static,
+    {
+        let turn = tokio::select! {
+            biased;
+            turn = self.shared.turn.clone().read_owned() => turn,
+            () = self.leaderless() => return None,
+        };
+        let answer = Answer(Arc::default());
+        let (shared, write) = (self.shared.clone(), write(answer.clone()));
+        let mut task = RunToEnd::new(async move {
+            let done = write.await;
+            if done.is_none() {
+                shared.unsettled.fetch_sub(1, Ordering::AcqRel);
+            }
+            drop(turn);
+            done
+        });
+        tokio::select! {
+            biased;
+            done = &mut task => return done,
+            () = self.leaderless() => {}
+        }
+        self.shared.unsettled.fetch_add(1, Ordering::AcqRel);
+        if answer.take() {
+            return None;
+        }
+        self.shared.unsettled.fetch_sub(1, Ordering::AcqRel);
+        task.await
+    }
+
+    /// Waits until no leader has answered for a while.
+    async fn leaderless(&self) {
+        loop {
+            let stale = self.shared.cluster.query(Consistency::Stale).await;
+            if stale.is_ok_and(|view| !view.known_leader && view.last_contact > SILENCE_MAX) {
+                return;
+            }
+            tokio::time::sleep(LOOK_INTERVAL).await;
+        }
+    }
+
+    /// Whose permissions a definition of a configuration file is registered with: those of its own token, of the token for
+    /// configuration files, or of the node.
+    #[must_use]
+    pub fn writer_of_definition(&self, own: Option<&Text>) -> Writer {
+        let token = own.cloned().or_else(|| self.shared.acl.definitions_token());
+        token.map_or(Writer::Node, Writer::Token)
+    }
+
+    pub(super) async fn propose(&self, writer: &Writer, command: Command) -> Result<Outcome, Error> {
+        let token = match writer {
+            Writer::Node => return self.shared.cluster.propose(command).await,
+            Writer::Client => self.shared.acl.token_of(None),
+            Writer::Token(text) => Secret::new(text),
+        };
+        self.shared.cluster.propose_for(token, command).await
+    }
+
+    /// As [`Self::record`] for a new service, in the usual case. Returns `None` in others.
+    fn add(&self, rows: Registered, writer: &Writer, settled: bool) -> Option<Key> {
+        let is_usual = settled && self.shared.interrupted.lock().is_empty();
+        is_usual.then(|| self.shared.entries.lock().add(Registered { writer: writer.clone(), ..rows }))?
+    }
+
+    /// Takes over the effect of a command. Returns the keys to store.
+    fn record(&self, command: &Command, effect: &Effect<'_>, writer: &Writer) -> Vec<Key> {
+        let changed = {
+            let mut entries = self.shared.entries.lock();
+            let changed = entries.record(command, effect, writer);
+            let removed = |key| matches!(entries.get(key), Some(Entry::Deregistered(_)));
+            if effect.written.is_none() || changed.iter().any(removed) {
+                self.shared.ahead.store(true, Ordering::Release);
+            }
+            changed
+        };
+        // What is written now is newer than what was interrupted before the start.
+        self.shared.interrupted.lock().retain(|id, attempt| {
+            let outdated = attempt.keys.iter().any(|key| changed.contains(key));
+            if outdated {
+                self.end(*id);
+            }
+            !outdated
+        });
+        changed
+    }
+
+    /// Writes the present state of entries to disk.
+    pub(super) async fn store(&self, keys: Vec<Key>) -> Result<(), WriteError> {
+        Ok(self.store_with(&keys, None).await?)
+    }
+
+    async fn store_with(&self, keys: &[Key], last: Option<Record>) -> std::io::Result<()> {
+        let Some(files) = self.shared.files.as_ref().filter(|_| !keys.is_empty()) else { return Ok(()) };
+        let stored = {
+            // Within the lock, so that the newest state of an entry is the last in the journal.
+            let entries = self.shared.entries.lock();
+            let mut records = records(&entries, keys);
+            records.extend(last);
+            files.journal.append(records, Survives::PowerFailure)
+        };
+        stored.await
+    }
+
+    /// Lets running writes end, and allows no others while the result exists. For a node that leaves: a late
+    /// registration would bring it back.
+    pub async fn pause(&self) -> Option<impl Drop + use<>> {
+        tokio::time::timeout(PAUSE_MAX, self.shared.turn.clone().write_owned()).await.ok()
+    }
+
+    /// Records that the agent stops in good order. Heartbeats received until now count after a quick restart.
+    pub fn stopped(&self) {
+        if let Some(Err(error)) = self.shared.files.as_ref().map(Files::set_stopped) {
+            warn!(
+                error = &error as &dyn std::error::Error,
+                "could not store the time of the stop; TTL checks will start as critical"
+            );
+        }
+    }
+}
+
+/// The present state of entries, for the journal.
+fn records(entries: &Entries, keys: &[Key]) -> Vec<Record> {
+    keys.iter().map(|key| Record::Entry(key.clone(), entries.get(key).cloned())).collect()
+}
+
+/// The right to answer the client of a write, which only one of two tasks gets.
+#[derive(Clone)]
+pub struct Answer(Arc<AtomicBool>);
+
+impl Answer {
+    /// Takes the right; false if it is gone.
+    #[must_use]
+    pub fn take(&self) -> bool {
+        !self.0.swap(true, Ordering::AcqRel)
+    }
+}
+
+/// Whether a later attempt would fail too. This node may know a service or check that the registry lost.
+#[must_use]
+pub fn is_final(error: &Error) -> bool {
+    match error {
+        Error::Refused(refusal) => {
+            !matches!(refusal, Refusal::UnknownInstance(_) | Refusal::UnknownCheck(_) | Refusal::NoSuchInstance(_))
+        }
+        Error::Forwarded(reason) => reason.contains(DENIED),
+        Error::Stopping => true,
+        Error::NoLeader | Error::Propose(_) | Error::Behind => false,
+    }
+}

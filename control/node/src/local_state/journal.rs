@@ -1,0 +1,153 @@
+//! The journal of the local state: a file that records are appended to, by a thread that syncs once for all that wait.
+
+use std::fs::File;
+use std::io::{self, BufReader};
+use std::os::unix::fs::FileExt as _;
+use std::path::PathBuf;
+use std::sync::mpsc;
+
+use callboard_cluster::private_files;
+use tokio::sync::oneshot;
+use tracing::warn;
+
+use super::record::{Record, current_lines};
+
+/// The file is examined when it has grown by this factor, and to at least this many bytes. It is compacted if that halves it.
+const GROWTH: u64 = 4;
+const COMPACT_MIN: u64 = 1 << 20;
+/// Lines are written in pieces of about this size, so that many need little memory.
+const PIECE_BYTES: usize = 32 << 10;
+/// Written ahead of the lines: a sync within them need not wait for the journal of the file system.
+static ZEROS: [u8; 64 << 10] = [0; 64 << 10];
+
+/// What a record survives once it is acknowledged.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Survives {
+    Kill,
+    PowerFailure,
+}
+
+/// The handle. The thread ends with it.
+pub(super) struct Journal(mpsc::Sender<Append>);
+
+/// Records that wait. Each belongs to a request that waits too, which bounds the queue.
+struct Append {
+    records: Vec<Record>,
+    survives: Survives,
+    done: oneshot::Sender<io::Result<()>>,
+}
+
+impl Journal {
+    /// Continues a file after its first `length` bytes.
+    pub(super) fn open(path: PathBuf, length: u64) -> io::Result<Journal> {
+        let (sender, queue) = mpsc::channel();
+        let mut writer = Writer { path, file: None, length, allocated: length, compact_at: COMPACT_MIN };
+        std::thread::Builder::new().name("local-state".into()).spawn(move || {
+            while let Ok(first) = queue.recv() {
+                writer.append(std::iter::once(first).chain(queue.try_iter()).collect());
+            }
+        })?;
+        Ok(Journal(sender))
+    }
+
+    /// Appends records, in the order of the calls, whether or not the result is awaited.
+    pub(super) fn append(
+        &self,
+        records: Vec<Record>,
+        survives: Survives,
+    ) -> impl Future<Output = io::Result<()>> + use<> {
+        let (done, result) = oneshot::channel();
+        // Without the thread, `done` is dropped, which the result shows.
+        let _ = self.0.send(Append { records, survives, done });
+        async { result.await.map_err(io::Error::other)? }
+    }
+}
+
+struct Writer {
+    path: PathBuf,
+    /// `None` after a failure, which may have left a part of a line.
+    file: Option<File>,
+    length: u64,
+    /// The length with the zeros.
+    allocated: u64,
+    compact_at: u64,
+}
+
+impl Writer {
+    fn append(&mut self, group: Vec<Append>) {
+        let written = self.write(group.iter().flat_map(|append| &append.records));
+        let (unsynced, synced): (Vec<_>, Vec<_>) = group.into_iter().partition(|one| one.survives == Survives::Kill);
+        answer(unsynced, written.as_ref().err());
+        if !synced.is_empty() {
+            answer(synced, written.and_then(File::sync_data).as_ref().err());
+        }
+        if self.length >= self.compact_at {
+            if let Err(error) = self.compact() {
+                warn!(error = &error as &dyn std::error::Error, "could not compact the local state; retrying later");
+            }
+            self.compact_at = COMPACT_MIN.max(self.length * GROWTH);
+        }
+    }
+
+    fn write<'a>(&mut self, records: impl Iterator<Item = &'a Record>) -> io::Result<&File> {
+        let file = match self.file.take() {
+            Some(file) => file,
+            None => {
+                let file = File::options().write(true).open(&self.path)?;
+                // A compacted file is shorter.
+                self.length = self.length.min(file.metadata()?.len());
+                file.set_len(self.length)?;
+                self.allocated = self.length;
+                file
+            }
+        };
+        let (mut records, mut lines, mut end) = (records.peekable(), Vec::new(), self.length);
+        while let Some(record) = records.next() {
+            record.append_to(&mut lines);
+            if lines.len() >= PIECE_BYTES || records.peek().is_none() {
+                file.write_all_at(&lines, end)?;
+                end += lines.len() as u64;
+                lines.clear();
+            }
+        }
+        if end > self.allocated {
+            file.write_all_at(&ZEROS, end)?;
+            self.allocated = end + ZEROS.len() as u64;
+        }
+        self.length = end;
+        Ok(self.file.insert(file))
+    }
+
+    /// Line by line: the allocator would keep the memory of a buffer for the whole file.
+    fn compact(&mut self) -> io::Result<()> {
+        let file = File::open(&self.path)?;
+        let Some(current) = current_lines(BufReader::new(&file))? else {
+            return Err(io::Error::other("the journal is damaged; the next start repairs it"));
+        };
+        let length = current.iter().map(|place| place.end - place.start).sum();
+        if length > self.length / 2 {
+            // The state itself has grown.
+            return Ok(());
+        }
+        self.file = None;
+        private_files::replace_with(&self.path, |to| {
+            let mut line = Vec::new();
+            current.into_iter().try_for_each(|place| {
+                line.resize((place.end - place.start) as usize, 0);
+                file.read_exact_at(&mut line, place.start)?;
+                to.write_all(&line)
+            })
+        })?;
+        self.length = length;
+        Ok(())
+    }
+}
+
+fn answer(group: Vec<Append>, error: Option<&io::Error>) {
+    for append in group {
+        let result = error.map_or(Ok(()), |error| Err(io::Error::new(error.kind(), error.to_string())));
+        if let Err(Err(error)) = append.done.send(result) {
+            warn!(error = &error as &dyn std::error::Error, "could not write to the local state");
+        }
+    }
+}

@@ -1,0 +1,45 @@
+//! Metrics of a server that a look at the present does not give: changes of its role, its contact with the other servers,
+//! and their health.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use callboard_cluster::Cluster;
+use callboard_consensus::Role;
+use tokio::time::MissedTickBehavior;
+use tokio_util::sync::CancellationToken;
+
+use super::Telemetry;
+
+/// How often the leader looks at the other servers, as often as Consul's autopilot.
+const LOOK_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Records the metrics until `stop` is cancelled.
+pub async fn follow(telemetry: Arc<Telemetry>, cluster: Cluster, stop: CancellationToken) {
+    let metrics = &telemetry.server;
+    let (mut status, mut role) = (cluster.subscribe(), Role::default());
+    let mut ticks = tokio::time::interval(LOOK_INTERVAL);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        tokio::select! {
+            changed = async { status.wait_for(|status| status.role != role).await.map(|status| status.role) } => {
+                let Ok(now) = changed else { return };
+                role = now;
+                match role {
+                    Role::Leader => metrics.elections_won.record_millis(0.0),
+                    Role::Candidate => metrics.candidacies.record_millis(0.0),
+                    Role::Learner | Role::Follower | Role::Stopped => {}
+                }
+            }
+            _ = ticks.tick() => {
+                let health = if cluster.is_leader() { cluster.health().await.ok() } else { None };
+                let silences = health.iter().flat_map(|health| &health.servers).filter(|server| !server.server.leader);
+                for silence in silences.filter_map(|server| server.last_contact) {
+                    metrics.last_contact.record_millis(silence.as_secs_f64() * 1000.0);
+                }
+                *metrics.health.lock() = health.as_ref().map(|health| (health.is_healthy(), health.tolerance()));
+            }
+            () = stop.cancelled() => return,
+        }
+    }
+}

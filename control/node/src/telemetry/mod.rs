@@ -1,0 +1,17 @@
+//! Metrics of this node, in its own Prometheus format and in Consul's formats, read or sent.
+
+mod consul;
+mod follow;
+mod metrics;
+mod naming;
+pub mod operations;
+mod push;
+mod server_metrics;
+mod statsd;
+mod xds;
+
+pub use follow::follow;
+pub use metrics::GaugeGuard;
+pub use metrics::Telemetry;
+pub use naming::Naming;
+pub use push::{Receiver, push};

@@ -1,0 +1,5 @@
+//! Text from users: decoded from files, and made safe for logs and terminals.
+
+pub mod encoding;
+pub mod mask;
+pub mod printable;

@@ -1,0 +1,178 @@
+//! Decides whether the calls to a service need attention, and at which instances. Pure.
+//!
+//! `top`, `status`, `doctor` and the console all show this verdict and its wording.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+use callboard_proto::api::traffic::EjectionCause;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::counts::Counts;
+
+/// The minimum number and share of failed calls for a warning about a service.
+const WARNING: (u64, f64) = (3, 0.01);
+/// The same for a critical problem.
+const CRITICAL: (u64, f64) = (5, 0.05);
+/// The same for an instance that is not ejected.
+const INSTANCE: (u64, f64) = (3, 0.05);
+/// The maximum number of instances in a problem.
+const INSTANCES_MAX: usize = 10;
+/// The maximum number of names in a sentence.
+const NAMES_MAX: usize = 3;
+
+/// A service whose calls fail, or that has a failing or ejected instance.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase")]
+#[schemars(rename = "TrafficProblem")]
+pub struct CallProblem {
+    /// The called service.
+    pub service: String,
+    /// Whether at least 5 calls and 5 % of the calls failed; otherwise it is a warning.
+    pub critical: bool,
+    /// What is wrong, for people.
+    pub(crate) text: String,
+    /// Whether the failures are spread over all called instances.
+    pub alike: bool,
+    /// The instances that fail or are ejected, the worst first; at most 10.
+    pub instances: Vec<FailingInstance>,
+    /// The number of further such instances.
+    pub(crate) omitted: usize,
+}
+
+/// An instance that fails or is ejected.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase")]
+pub struct FailingInstance {
+    /// The ID of the instance.
+    #[serde(rename = "ID")]
+    pub id: String,
+    /// Its node.
+    pub node: String,
+    /// What is wrong, for people.
+    pub(crate) text: String,
+}
+
+/// The calls to an instance in the last summaries.
+pub(super) struct InstanceCalls<'a> {
+    pub(super) id: &'a str,
+    pub(super) node: &'a str,
+    pub(super) counts: Counts,
+    /// The callers that have ejected it.
+    pub(super) ejections: BTreeSet<(&'a str, EjectionCause)>,
+}
+
+impl CallProblem {
+    /// The problem and its worst instances as one sentence.
+    pub fn sentence(&self) -> String {
+        let shown = self.instances.iter().take(NAMES_MAX);
+        let more = self.instances.len() - shown.len() + self.omitted;
+        let mut parts: Vec<String> = match self.alike {
+            true => shown.map(|instance| format!("{} on {}", instance.id, instance.node)).collect(),
+            false => shown.map(|instance| format!("{} on {}: {}", instance.id, instance.node, instance.text)).collect(),
+        };
+        if parts.is_empty() {
+            return self.text.clone();
+        }
+        parts.extend((more > 0).then(|| format!("and {more} more")));
+        match self.alike {
+            true => format!("{}: {}", self.text, parts.join(", ")),
+            false => format!("{}; {}", self.text, parts.join("; ")),
+        }
+    }
+}
+
+/// Whether so many calls failed that [`judge`] can find a problem without an ejection.
+pub(super) fn has_failures(calls: Counts) -> bool {
+    calls.failed >= WARNING.0.min(INSTANCE.0)
+}
+
+/// Judges the calls to a service. Instances on nodes that are not readable count, but are not named.
+pub(super) fn judge(
+    service: &str,
+    calls: Counts,
+    instances: &[InstanceCalls<'_>],
+    may_read_node: impl Fn(&str) -> bool,
+) -> Option<CallProblem> {
+    let is_failing = reaches(calls, WARNING);
+    let called: Vec<Counts> = instances.iter().map(|at| at.counts).filter(|counts| counts.calls() > 0).collect();
+    let alike = is_failing && fail_alike(&called);
+    let stands_out = |at: &InstanceCalls<'_>| !at.ejections.is_empty() || reaches(at.counts, INSTANCE);
+    let any_failure_counts = alike || is_failing && !instances.iter().any(stands_out);
+    let mut failing: Vec<_> =
+        instances.iter().filter(|at| stands_out(at) || any_failure_counts && at.counts.failed > 0).collect();
+    failing.sort_by_key(|at| (at.ejections.is_empty(), Reverse(at.counts.failed)));
+    let text = match (failing.len(), failing.iter().all(|at| !at.ejections.is_empty())) {
+        _ if alike => format!("{}, at all {} called instances alike", failures(calls), called.len()),
+        _ if is_failing => failures(calls),
+        (0, _) => return None,
+        (1, true) => "1 instance is ejected".to_owned(),
+        (1, false) => "1 instance fails".to_owned(),
+        (count, true) => format!("{count} instances are ejected"),
+        (count, false) => format!("{count} instances fail"),
+    };
+    let named = failing.iter().filter(|at| may_read_node(at.node)).take(INSTANCES_MAX);
+    let instances: Vec<_> = named.map(|at| describe(at)).collect();
+    let (critical, omitted) = (reaches(calls, CRITICAL), failing.len() - instances.len());
+    Some(CallProblem { service: service.to_owned(), critical, text, alike, instances, omitted })
+}
+
+/// A cause of ejection in a few words.
+pub fn cause_words(cause: EjectionCause) -> &'static str {
+    match cause {
+        EjectionCause::Connect => "no connection",
+        EjectionCause::Failures => "failed or unanswered calls",
+        EjectionCause::Outlier => "worse than the other instances",
+        EjectionCause::Peers => "reports of other clients",
+        _ => "unknown cause",
+    }
+}
+
+fn reaches(counts: Counts, (failed, share): (u64, f64)) -> bool {
+    counts.failed >= failed && counts.failed_share() >= share
+}
+
+/// Whether most instances had a failure, and each had between half and twice its part of them. Two calls more or less are
+/// chance.
+fn fail_alike(called: &[Counts]) -> bool {
+    let mut all = Counts::default();
+    called.iter().for_each(|counts| all.add(*counts));
+    let has_its_part = |counts: &Counts| {
+        let part = counts.calls() as f64 * all.failed_share();
+        (part / 2.0 - 2.0..=part * 2.0 + 2.0).contains(&(counts.failed as f64))
+    };
+    let with_failure = called.iter().filter(|counts| counts.failed > 0).count();
+    called.len() > 1 && with_failure * 2 > called.len() && called.iter().all(has_its_part)
+}
+
+fn failures(calls: Counts) -> String {
+    // Rounded down, so that 100% means all.
+    let percent = u128::from(calls.failed) * 100 / u128::from(calls.calls().max(1));
+    format!("{percent}% of calls fail ({} of {}{})", calls.failed, calls.calls(), unanswered(calls))
+}
+
+fn unanswered(counts: Counts) -> String {
+    if counts.unanswered == 0 { String::new() } else { format!(", {} unanswered", counts.unanswered) }
+}
+
+fn describe(instance: &InstanceCalls<'_>) -> FailingInstance {
+    let (counts, mut parts) = (instance.counts, Vec::new());
+    if counts.failed > 0 {
+        parts.push(format!("{} of {} calls failed{}", counts.failed, counts.calls(), unanswered(counts)));
+    }
+    if !instance.ejections.is_empty() {
+        let callers: BTreeSet<&str> = instance.ejections.iter().map(|(caller, _)| *caller).collect();
+        let causes: BTreeSet<&str> = instance.ejections.iter().map(|(_, cause)| cause_words(*cause)).collect();
+        parts.push(format!("ejected by {} ({})", listed(&callers), listed(&causes)));
+    }
+    FailingInstance { id: instance.id.to_owned(), node: instance.node.to_owned(), text: parts.join(", ") }
+}
+
+fn listed(names: &BTreeSet<&str>) -> String {
+    let shown = names.iter().take(NAMES_MAX).copied().collect::<Vec<_>>().join(", ");
+    match names.len().saturating_sub(NAMES_MAX) {
+        0 => shown,
+        more => format!("{shown} and {more} more"),
+    }
+}

@@ -1,0 +1,317 @@
+//! Adds summaries up to rates and percentiles, as far as a reader may see them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Instant;
+
+use callboard_proto::acl::Resource;
+use callboard_proto::api::traffic::{BOUNDS_US, EjectionCause, EndpointCalls, INTERVAL_MS, ServiceCalls};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::counts::{Counts, LastCalls, SAMPLE};
+use super::problem::{CallProblem, InstanceCalls, has_failures, judge};
+use super::table::TrafficTable;
+
+/// The calls in the last summary of each process.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase")]
+pub struct TrafficReport {
+    /// The calls to each service, of all callers together.
+    pub services: Vec<Figures>,
+    /// The calls of each caller to each service. A pair stays for five minutes after its last call.
+    pub edges: Vec<Figures>,
+    /// The calls to each endpoint; only if a service was named.
+    pub endpoints: Vec<EndpointFigures>,
+    /// The services that need attention, the critical ones first. Missing if the leader's release does not judge calls.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub problems: Option<Vec<CallProblem>>,
+    /// Whether calls are missing, because a summary or the leader's table was full.
+    pub incomplete: bool,
+}
+
+/// Calls to a service.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase")]
+#[schemars(rename = "TrafficFigures")]
+pub struct Figures {
+    /// The caller; missing for all callers together.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub caller: String,
+    /// The called service.
+    pub service: String,
+    /// The processes that made calls.
+    pub(crate) processes: usize,
+    /// Calls a second.
+    pub rate: f64,
+    /// The share of them that failed or were unanswered, in 0..=1. The success rate is 1 minus this.
+    pub error_share: f64,
+    /// The share of them that timed out or were cancelled; part of `ErrorShare`.
+    #[serde(default)]
+    pub unanswered_share: f64,
+    /// The median time to the response headers, in milliseconds; null if no call was timed.
+    pub p50_ms: Option<f64>,
+    /// The 99th percentile.
+    pub p99_ms: Option<f64>,
+    /// The endpoints that at least one process has ejected.
+    pub ejected: usize,
+}
+
+/// Calls to an endpoint.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase")]
+pub struct EndpointFigures {
+    /// The ID of the instance.
+    #[serde(rename = "ID")]
+    pub id: String,
+    /// Its node.
+    pub node: String,
+    /// Calls a second.
+    pub rate: f64,
+    /// The share of them that failed or were unanswered, in 0..=1. The success rate is 1 minus this.
+    pub error_share: f64,
+    /// The share of them that timed out or were cancelled; part of `ErrorShare`.
+    #[serde(default)]
+    pub unanswered_share: f64,
+    /// Who has ejected it, and why.
+    pub ejections: Vec<Ejection>,
+}
+
+/// Processes of a caller that have ejected an endpoint for one cause.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase")]
+pub struct Ejection {
+    /// The caller.
+    pub caller: String,
+    /// The cause.
+    pub cause: EjectionCause,
+    /// The number of processes.
+    pub(crate) processes: usize,
+}
+
+/// Which calls a report is about.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Selection<'a> {
+    /// Only the calls that this service makes.
+    pub caller: Option<&'a str>,
+    /// Only the calls to this service.
+    pub service: Option<&'a str>,
+}
+
+impl TrafficReport {
+    /// The calls a second to all services, and the share of them that did not succeed.
+    pub fn total(&self) -> (f64, f64) {
+        let rate = self.services.iter().fold(0.0, |sum, row| sum + row.rate);
+        let failed = self.services.iter().fold(0.0, |sum, row| sum + row.rate * row.error_share);
+        (rate, if rate > 0.0 { failed / rate } else { 0.0 })
+    }
+
+    /// Judges the report on one service by its rates, for a leader whose release does not judge calls.
+    pub fn estimated_problem(&self) -> Option<CallProblem> {
+        let counts = |rate: f64, error_share: f64| {
+            let calls = rate * f64::from(INTERVAL_MS) / 1000.0;
+            Counts::new(calls.round() as u64, (calls * error_share).round() as u64, 0)
+        };
+        let instances = self.endpoints.iter().map(|row| InstanceCalls {
+            id: &row.id,
+            node: &row.node,
+            counts: counts(row.rate, row.error_share),
+            ejections: row.ejections.iter().map(|by| (by.caller.as_str(), by.cause)).collect(),
+        });
+        let all = self.services.first()?;
+        judge(&all.service, counts(all.rate, all.error_share), &instances.collect::<Vec<_>>(), |_| true)
+    }
+}
+
+/// Makes a report of the calls whose caller and service are both readable.
+///
+/// `is_out_of_use` tells by node and ID whether the registry keeps callers from an instance. Its ejection is no problem: it
+/// lasts only because the instance gets no call that could end it.
+pub fn report(
+    table: &TrafficTable,
+    selection: Selection<'_>,
+    now: Instant,
+    may_read: impl Fn(Resource, &str) -> bool,
+    is_out_of_use: impl Fn(&str, &str) -> bool,
+) -> TrafficReport {
+    let is = |wanted: Option<&str>, name: &str| wanted.is_none_or(|wanted| wanted.eq_ignore_ascii_case(name));
+    let is_shown = |caller: &str, service: &str| {
+        let is_selected = is(selection.caller, caller) && is(selection.service, service);
+        is_selected && may_read(Resource::Service, caller) && may_read(Resource::Service, service)
+    };
+    let may_read_node = |node: &str| may_read(Resource::Node, node);
+    let mut services: BTreeMap<&str, ServiceSum<'_>> = BTreeMap::new();
+    let mut edges: BTreeMap<(&str, &str), Sum<'_>> = BTreeMap::new();
+    let mut report = TrafficReport { incomplete: table.full.is_some(), ..TrafficReport::default() };
+    for ((caller, service), pair) in table.pairs.iter().filter(|((caller, service), _)| is_shown(caller, service)) {
+        edges.entry((caller, service)).or_default();
+        services.entry(service).or_default().last.push(&pair.last);
+    }
+    for summary in table.summaries.values().map(|stored| &stored.summary) {
+        let (caller, seconds) = (summary.caller.as_str(), f64::from(summary.period_ms) / 1000.0);
+        report.incomplete |= summary.omitted > 0 && is(selection.caller, caller);
+        for calls in summary.services.iter().filter(|calls| is_shown(caller, &calls.service)) {
+            edges.entry((caller, &calls.service)).or_default().add(calls, seconds);
+            let service = services.entry(&calls.service).or_default();
+            service.all.add(calls, seconds);
+            service.listed.push((caller, seconds, &calls.endpoints));
+        }
+    }
+    report.edges = edges.iter().map(|((caller, service), sum)| sum.figures(caller, service)).collect();
+    let mut problems = Vec::new();
+    for (name, service) in &services {
+        report.services.push(service.all.figures("", name));
+        let sample = service.sample(now);
+        if selection.service.is_none() && !has_failures(sample) && service.all.ejected.is_empty() {
+            continue;
+        }
+        let endpoints = service.endpoints();
+        if selection.service.is_some() {
+            let readable = endpoints.iter().filter(|((_, node), _)| may_read_node(node));
+            report.endpoints.extend(readable.map(|((id, node), sum)| sum.figures(id, node)));
+        }
+        let instances = endpoints.iter().map(|(&(id, node), sum)| {
+            let ejections = sum.ejections.keys().filter(|_| !is_out_of_use(node, id)).copied().collect();
+            InstanceCalls { id, node, counts: sum.rates.counts, ejections }
+        });
+        problems.extend(judge(name, sample, &instances.collect::<Vec<_>>(), may_read_node));
+    }
+    problems.sort_by_key(|problem| !problem.critical);
+    TrafficReport { problems: Some(problems), ..report }
+}
+
+/// Calls a second by outcome, and their numbers.
+#[derive(Default)]
+struct Rates {
+    calls: f64,
+    failed: f64,
+    unanswered: f64,
+    counts: Counts,
+}
+
+impl Rates {
+    fn add(&mut self, calls: u64, errors: u64, unanswered: u64, seconds: f64) {
+        let counts = Counts::new(calls, errors, unanswered);
+        self.calls += calls as f64 / seconds;
+        self.failed += counts.failed as f64 / seconds;
+        self.unanswered += unanswered as f64 / seconds;
+        self.counts.add(counts);
+    }
+
+    /// A call may begin in one summary and fail in the next, so there can be more failures than calls.
+    fn share(&self, part: f64) -> f64 {
+        if part > 0.0 { rounded(part / self.calls.max(self.failed)) } else { 0.0 }
+    }
+}
+
+/// The calls of all callers to a service.
+#[derive(Default)]
+struct ServiceSum<'a> {
+    all: Sum<'a>,
+    last: Vec<&'a LastCalls>,
+    /// The caller, the seconds and the endpoints of each summary. Added up only when they are needed.
+    listed: Vec<(&'a str, f64, &'a [EndpointCalls])>,
+}
+
+impl<'a> ServiceSum<'a> {
+    /// The calls by which the service is judged: those of the last summaries, and earlier ones if they are few.
+    fn sample(&self, now: Instant) -> Counts {
+        let present = self.all.rates.counts;
+        if present.calls() >= SAMPLE {
+            return present;
+        }
+        let earlier = LastCalls::sample(&self.last, now);
+        if earlier.calls() > present.calls() { earlier } else { present }
+    }
+
+    /// By ID and node.
+    fn endpoints(&self) -> BTreeMap<(&'a str, &'a str), EndpointSum<'a>> {
+        let mut sums: BTreeMap<_, EndpointSum<'a>> = BTreeMap::new();
+        for &(caller, seconds, endpoints) in &self.listed {
+            for endpoint in endpoints {
+                let sum = sums.entry((endpoint.id.as_str(), endpoint.node.as_str())).or_default();
+                sum.rates.add(endpoint.calls, endpoint.errors, endpoint.unanswered, seconds);
+                if let Some(cause) = endpoint.ejected {
+                    *sum.ejections.entry((caller, cause)).or_default() += 1;
+                }
+            }
+        }
+        sums
+    }
+}
+
+#[derive(Default)]
+struct Sum<'a> {
+    processes: usize,
+    rates: Rates,
+    /// Calls a second, because the periods of summaries differ.
+    durations: [f64; BOUNDS_US.len() + 1],
+    ejected: BTreeSet<(&'a str, &'a str)>,
+}
+
+impl<'a> Sum<'a> {
+    fn add(&mut self, calls: &'a ServiceCalls, seconds: f64) {
+        self.processes += 1;
+        self.rates.add(calls.calls, calls.errors, calls.unanswered, seconds);
+        self.durations.iter_mut().zip(calls.durations).for_each(|(sum, count)| *sum += count as f64 / seconds);
+        let ejected = calls.endpoints.iter().filter(|endpoint| endpoint.ejected.is_some());
+        self.ejected.extend(ejected.map(|endpoint| (endpoint.id.as_str(), endpoint.node.as_str())));
+    }
+
+    fn figures(&self, caller: &str, service: &str) -> Figures {
+        Figures {
+            caller: caller.to_owned(),
+            service: service.to_owned(),
+            processes: self.processes,
+            rate: rounded(self.rates.calls),
+            error_share: self.rates.share(self.rates.failed),
+            unanswered_share: self.rates.share(self.rates.unanswered),
+            p50_ms: self.quantile(0.5),
+            p99_ms: self.quantile(0.99),
+            ejected: self.ejected.len(),
+        }
+    }
+
+    /// In milliseconds, interpolated within its bucket; at most the highest bound.
+    fn quantile(&self, share: f64) -> Option<f64> {
+        let (mut rank, mut lower) = (self.durations.iter().sum::<f64>() * share, 0.0);
+        if rank <= 0.0 {
+            return None;
+        }
+        for (count, bound) in self.durations.into_iter().zip(BOUNDS_US) {
+            let upper = bound as f64 / 1000.0;
+            if rank <= count {
+                return Some(rounded(lower + (upper - lower) * rank / count));
+            }
+            (rank, lower) = (rank - count, upper);
+        }
+        Some(lower)
+    }
+}
+
+#[derive(Default)]
+struct EndpointSum<'a> {
+    rates: Rates,
+    ejections: BTreeMap<(&'a str, EjectionCause), usize>,
+}
+
+impl EndpointSum<'_> {
+    fn figures(&self, id: &str, node: &str) -> EndpointFigures {
+        let mut ejections = Vec::new();
+        for (&(caller, cause), &processes) in &self.ejections {
+            ejections.push(Ejection { caller: caller.to_owned(), cause, processes });
+        }
+        EndpointFigures {
+            id: id.to_owned(),
+            node: node.to_owned(),
+            rate: rounded(self.rates.calls),
+            error_share: self.rates.share(self.rates.failed),
+            unanswered_share: self.rates.share(self.rates.unanswered),
+            ejections,
+        }
+    }
+}
+
+/// Keeps the JSON short.
+fn rounded(number: f64) -> f64 {
+    (number * 1e5).round() / 1e5
+}

@@ -1,0 +1,20 @@
+//! A watch as the configuration defines it.
+
+use callboard_cluster::acl::Secret;
+
+use super::handler::Handler;
+use super::query::Type;
+use crate::api_target::Target;
+
+/// A watch of the configuration.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct WatchDefinition {
+    /// What is watched.
+    pub kind: Type,
+    /// The query without its index.
+    pub target: Target,
+    /// `None` for the agent's default token.
+    pub token: Option<Secret>,
+    /// What receives each change.
+    pub handler: Handler,
+}

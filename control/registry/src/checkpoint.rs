@@ -1,0 +1,236 @@
+//! A whole registry as bytes, and back.
+//!
+//! The bytes depend on the state only: two replicas at the same index write the same bytes. Only rows are written; indexes
+//! over them are rebuilt.
+
+use std::io::{Read, Write};
+use std::sync::Arc;
+
+use callboard_proto::config_entry::EntryKind;
+use callboard_proto::kv::KvEntry;
+use callboard_proto::session::SessionRow;
+use callboard_proto::text::Text;
+use callboard_proto::{Check, Index, Instance, Node, NodeName, ServiceName};
+use serde::{Deserialize, Serialize, Serializer};
+
+use crate::command::{DECISION_COMMANDS, Hidden, QueryBody, SECRET_COMMANDS, value_bytes};
+use crate::state::Registry;
+use crate::table::{
+    AclRows, AclTables, AutopilotRow, ConfigRow, ConnectTable, CoordinateRows, CoordinateTable, DecisionRow, KvKey,
+    MeshRows, MeshTable, QueryRow, ServiceRow, SlotRows, SlotTable, Staged, TableIndexes, Tombstones, folded,
+};
+
+/// The first byte: the format of the rest, [`CheckpointV1`].
+const FORMAT: u8 = 6;
+/// The same with readable secrets after it: pairs of accessor and secret. Without such secrets, every release can read the
+/// state.
+const FORMAT_WITH_SECRETS: u8 = 7;
+/// The same with operators' decisions after the secrets. Written only while there are decisions.
+const FORMAT_WITH_DECISIONS: u8 = 8;
+
+/// Why bytes are not a registry.
+#[derive(Debug, thiserror::Error)]
+pub enum CheckpointError {
+    /// Reading or writing failed.
+    #[error("checkpoint bytes")]
+    Io(#[from] std::io::Error),
+    /// Another version wrote it.
+    #[error("checkpoint format {0} is unknown; this version reads formats {FORMAT} to {FORMAT_WITH_DECISIONS}")]
+    Format(u8),
+    /// The bytes are damaged.
+    #[error("checkpoint is damaged")]
+    Damaged(#[from] postcard::Error),
+    /// The rows contradict each other.
+    #[error("checkpoint is inconsistent: {0}")]
+    Inconsistent(String),
+}
+
+/// The rows of a registry in the released format. Postcard writes fields in their order without names, so their order and
+/// types are part of the format.
+#[derive(Serialize, Deserialize)]
+struct CheckpointV1 {
+    index: Index,
+    table_indexes: TableIndexes,
+    nodes: Vec<Arc<Node>>,
+    /// With the folded name of the node, which the row does not contain.
+    instances: Vec<(NodeName, Arc<Instance>)>,
+    services: Vec<(ServiceName, Index)>,
+    checks: Vec<Arc<Check>>,
+    #[serde(serialize_with = "serialize_keys")]
+    kv: Vec<Arc<KvEntry>>,
+    tombstones: Vec<(Text, Index)>,
+    tombstones_floor: Index,
+    sessions: Vec<Arc<SessionRow>>,
+    config: Vec<(Text, Index, Index)>,
+    config_changed: Vec<(EntryKind, Index)>,
+    slots: Vec<Arc<SlotRows>>,
+    queries: Vec<(QueryBody, Index, Index)>,
+    queries_changed: Index,
+    acl: AclRows,
+    connect: ConnectTable,
+    staged: Option<Staged>,
+    autopilot: Option<AutopilotRow>,
+    coordinates: CoordinateRows,
+    mesh: MeshRows,
+}
+
+/// Writes the same bytes as serde's default, but each value in one piece.
+fn serialize_keys<S: Serializer>(entries: &[Arc<KvEntry>], to: S) -> Result<S::Ok, S::Error> {
+    #[derive(Serialize)]
+    struct Value<'a>(#[serde(serialize_with = "value_bytes::serialize")] &'a [u8]);
+
+    to.collect_seq(entries.iter().map(|entry| {
+        let KvEntry { key, value, flags, session, lock_index, created, modified } = &**entry;
+        (key, Value(value), flags, session, lock_index, created, modified)
+    }))
+}
+
+impl CheckpointV1 {
+    fn of(registry: &Registry) -> CheckpointV1 {
+        CheckpointV1 {
+            index: registry.index,
+            table_indexes: registry.table_indexes,
+            nodes: registry.nodes.values().cloned().collect(),
+            instances: registry.instances.iter().map(|((node, _), row)| (node.clone(), row.clone())).collect(),
+            services: registry.services.values().map(|row| (row.name.clone(), row.index)).collect(),
+            checks: registry.checks().cloned().collect(),
+            kv: registry.kv.values().cloned().collect(),
+            tombstones: registry.tombstones.by_key.iter().map(|(key, index)| (key.clone(), *index)).collect(),
+            tombstones_floor: registry.tombstones.floor,
+            sessions: registry.sessions.values().cloned().collect(),
+            config: registry.config.rows.values().map(|row| (row.body.clone(), row.created, row.modified)).collect(),
+            config_changed: registry.config.changed.iter().map(|(kind, index)| (*kind, *index)).collect(),
+            slots: registry.slots.rows(),
+            queries: registry.queries.rows.values().map(|row| (row.body.clone(), row.created, row.modified)).collect(),
+            queries_changed: registry.queries.changed,
+            acl: registry.acl.rows(),
+            connect: registry.connect.clone(),
+            staged: registry.staged.clone(),
+            autopilot: registry.autopilot.clone(),
+            coordinates: registry.coordinates.rows(),
+            mesh: registry.mesh.rows(),
+        }
+    }
+
+    fn into_registry(self) -> Result<Registry, String> {
+        let mut registry = Registry {
+            index: self.index,
+            table_indexes: self.table_indexes,
+            slots: SlotTable::from_rows(self.slots)?,
+            acl: AclTables::from_rows(self.acl),
+            connect: self.connect,
+            staged: self.staged,
+            autopilot: self.autopilot,
+            coordinates: CoordinateTable::from_rows(self.coordinates),
+            ..Registry::default()
+        };
+        registry.restore_catalog(self.nodes, self.services, self.instances, self.checks);
+        let locked = self.kv.iter().filter(|entry| !entry.session.is_empty());
+        registry.locks = locked.map(|entry| (entry.session.clone(), entry.key.clone())).collect();
+        registry.kv = self.kv.into_iter().map(|entry| (KvKey::from(&entry.key), entry)).collect();
+        registry.tombstones = Tombstones {
+            by_index: self.tombstones.iter().map(|(key, index)| (*index, key.clone())).collect(),
+            by_key: self.tombstones.into_iter().collect(),
+            floor: self.tombstones_floor,
+        };
+        registry.sessions_on =
+            self.sessions.iter().map(|session| (session.node.folded(), session.id.clone())).collect();
+        registry.sessions = self.sessions.into_iter().map(|session| (session.id.clone(), session)).collect();
+        for (body, created, modified) in self.config {
+            let row = ConfigRow::read(body, created, modified)?;
+            registry.config.rows.insert((row.entry.kind(), folded(row.entry.name())), row);
+        }
+        registry.config.changed = self.config_changed.into_iter().collect();
+        for (body, created, modified) in self.queries {
+            registry.queries.insert(QueryRow::read(body, created, modified)?);
+        }
+        registry.queries.changed = self.queries_changed;
+        registry.mesh = MeshTable::from_rows(self.mesh, registry.instances.iter())?;
+        Ok(registry)
+    }
+}
+
+impl Registry {
+    /// Writes the whole registry.
+    ///
+    /// # Errors
+    /// When writing fails.
+    pub fn write_to(&self, mut to: &mut dyn Write) -> Result<(), CheckpointError> {
+        let secrets: Vec<(&Text, &Hidden)> = self.acl.secrets.iter().collect();
+        let format = match (self.decisions.is_empty(), secrets.is_empty()) {
+            (true, true) => FORMAT,
+            (true, false) => FORMAT_WITH_SECRETS,
+            (false, _) => FORMAT_WITH_DECISIONS,
+        };
+        to.write_all(&[format])?;
+        postcard::to_io(&CheckpointV1::of(self), &mut to)?;
+        if format >= FORMAT_WITH_SECRETS {
+            postcard::to_io(&secrets, &mut to)?;
+        }
+        if format >= FORMAT_WITH_DECISIONS {
+            postcard::to_io(&self.decisions().collect::<Vec<_>>(), &mut to)?;
+        }
+        Ok(())
+    }
+
+    /// The number of the commands whose effects a written state contains; members that do not read them cannot read it.
+    #[must_use]
+    pub fn commands_in(state: &[u8]) -> u32 {
+        match state.first() {
+            Some(&FORMAT_WITH_DECISIONS) => DECISION_COMMANDS,
+            Some(&FORMAT_WITH_SECRETS) => SECRET_COMMANDS,
+            _ => 0,
+        }
+    }
+
+    /// Reads a whole registry.
+    ///
+    /// # Errors
+    /// When [`Self::write_to`] did not write the bytes.
+    pub fn read_from(from: &mut dyn Read) -> Result<Registry, CheckpointError> {
+        let mut bytes = Vec::new();
+        from.read_to_end(&mut bytes)?;
+        let (format, rest) = match bytes.split_first() {
+            Some((format @ FORMAT..=FORMAT_WITH_DECISIONS, rest)) => (*format, rest),
+            other => return Err(CheckpointError::Format(other.map_or(0, |(format, _)| *format))),
+        };
+        let (rows, rest): (CheckpointV1, _) = postcard::take_from_bytes(rest)?;
+        let (secrets, rest): (Vec<(Text, Hidden)>, _) =
+            if format >= FORMAT_WITH_SECRETS { postcard::take_from_bytes(rest)? } else { (Vec::new(), rest) };
+        let decisions: Vec<Arc<DecisionRow>> =
+            if format >= FORMAT_WITH_DECISIONS { postcard::from_bytes(rest)? } else { Vec::new() };
+        let mut registry = rows.into_registry().map_err(CheckpointError::Inconsistent)?;
+        registry.acl.secrets = secrets.into_iter().collect();
+        registry.decisions = decisions.into_iter().map(|row| (row.key(), row)).collect();
+        registry.verify().map_err(CheckpointError::Inconsistent)?;
+        Ok(registry)
+    }
+
+    pub(crate) fn restore_catalog(
+        &mut self,
+        nodes: Vec<Arc<Node>>,
+        services: Vec<(ServiceName, Index)>,
+        instances: Vec<(NodeName, Arc<Instance>)>,
+        checks: Vec<Arc<Check>>,
+    ) {
+        let ids = nodes.iter().filter(|node| !node.id.is_empty());
+        self.node_ids = ids.map(|node| (node.id.clone(), node.name.folded())).collect();
+        self.nodes = nodes.into_iter().map(|node| (node.name.folded(), node)).collect();
+        for (name, index) in services {
+            let row = ServiceRow::new(name.clone(), index);
+            self.services.insert(name.folded(), row);
+        }
+        for (node, instance) in instances {
+            let key = (node, instance.id.clone());
+            if let Some(row) = self.services.get_mut(&instance.service.folded()) {
+                row.members.insert(key.clone());
+            }
+            self.instances.insert(key, instance);
+        }
+        for check in checks {
+            let node = check.node.folded();
+            self.check_owners.insert((node.clone(), check.id.clone()), check.instance.clone());
+            self.checks.insert((node, check.instance.clone(), check.id.clone()), check);
+        }
+    }
+}

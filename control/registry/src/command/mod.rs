@@ -1,0 +1,33 @@
+//! Commands: the writes in the replicated log, and their results.
+//!
+//! A command contains everything that its effect depends on; the registry adds neither time nor random numbers. It was
+//! validated before it was proposed; whether it fits the present state is reported by its [`Outcome`].
+
+mod acl;
+mod autopilot;
+mod connect;
+mod coordinate;
+mod decision;
+mod kv;
+mod outcome;
+mod query;
+mod registration;
+mod release;
+mod restore;
+mod txn;
+pub(crate) mod value_bytes;
+mod write;
+
+pub use acl::{AclCommand, AclRefusal, NewTokens, Write};
+pub use autopilot::{AutopilotCommand, AutopilotSettings, CommercialSettings};
+pub use connect::{CaRoot, CaSettings, ConnectCommand, Hidden, ROOTS_MAX};
+pub use coordinate::{COORDINATES_MAX, NodeCoordinate};
+pub use decision::{DecisionCommand, DecisionVerb};
+pub use kv::KvCondition;
+pub use outcome::{Outcome, Refusal};
+pub use query::{QueryBody, QueryCommand};
+pub use registration::{Missing, NodeUpdate, Prune, Registration};
+pub use release::{DECISION_COMMANDS, NEWEST_COMMANDS, SECRET_COMMANDS, entry_beginning, known_entry};
+pub use restore::{PIECE_MAX, Piece, RESTORE_MAX, RestoreCommand};
+pub use txn::{KvVerb, RowVerb, TxnFault, TxnOp, TxnOutcome, TxnRow};
+pub use write::Command;

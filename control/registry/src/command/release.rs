@@ -1,0 +1,70 @@
+//! Which release first reads a command.
+//!
+//! Members state the number of the newest commands that they read, and no command is written that another member does not
+//! know. In case one gets it nevertheless, for example a server that joins later, a log entry with a command that release
+//! 0.3.0 does not know begins with a mark and the name of the release that added the command: the member stops there. The
+//! mark belongs to the log; the numbers and names are here, beside the commands.
+
+use super::{AclCommand, Command};
+
+/// The number of [`AclCommand::WithSecrets`].
+pub const SECRET_COMMANDS: u32 = 1;
+/// The number of [`Command::Decide`].
+pub const DECISION_COMMANDS: u32 = 2;
+/// The number of the newest commands that this release reads.
+pub const NEWEST_COMMANDS: u32 = DECISION_COMMANDS;
+/// The releases that added the commands, in the order of their numbers. Each number needs a name of its own: a member skips
+/// an entry that it cannot read if it knows the name.
+const RELEASES: [&[u8]; NEWEST_COMMANDS as usize] = [b"\x050.4.0", b"\x050.5.0"];
+
+/// The first bytes of an entry: its format, after the mark and the release's name if not every release can read it.
+#[must_use]
+pub fn entry_beginning(batch: &[Command], mark: &[u8], format: u8) -> Vec<u8> {
+    match batch.iter().filter_map(number).max() {
+        Some(number) => [mark, RELEASES[number as usize - 1], &[format]].concat(),
+        None => vec![format],
+    }
+}
+
+/// An entry from its format on, if its mark names a release whose commands this one reads; otherwise the whole entry.
+#[must_use]
+pub fn known_entry<'e>(entry: &'e [u8], mark: &[u8]) -> &'e [u8] {
+    let known = |rest: &'e [u8]| RELEASES.iter().find_map(|release| rest.strip_prefix(*release));
+    entry.strip_prefix(mark).and_then(known).unwrap_or(entry)
+}
+
+/// The number of a command; `None` if every release reads it.
+fn number(command: &Command) -> Option<u32> {
+    match command {
+        Command::Acl(AclCommand::WithSecrets { .. }) => Some(SECRET_COMMANDS),
+        Command::Decide(_) => Some(DECISION_COMMANDS),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use callboard_proto::{InstanceId, NodeName};
+
+    use super::super::{DecisionCommand, DecisionVerb};
+    use super::*;
+    use crate::tests::acl_rows::{hash, seed};
+
+    #[test]
+    fn an_entry_names_the_release_of_its_newest_command() {
+        let (mark, format) = (b"mark\0".as_slice(), 3);
+        let plain = || seed(Some("s"));
+        let readable = || Command::Acl(plain().with_secrets(&[(hash("s"), "s")]));
+        assert_eq!(entry_beginning(&[Command::Acl(plain())], mark, format), [format]);
+        let beginning = entry_beginning(&[Command::Acl(plain()), readable()], mark, format);
+        assert_eq!(beginning, b"mark\0\x050.4.0\x03");
+        assert_eq!(known_entry(&beginning, mark), [format]);
+        let (node, instance, verb) = (NodeName::none(), InstanceId::none(), DecisionVerb::EndMaintenance);
+        let decision = Command::Decide(DecisionCommand { node, instance, verb });
+        let beginning = entry_beginning(&[decision, readable()], mark, format);
+        assert_eq!(beginning, b"mark\0\x050.5.0\x03");
+        assert_eq!(known_entry(&beginning, mark), [format]);
+        let later = b"mark\0\x059.1.0\x03";
+        assert_eq!(known_entry(later, mark), later);
+    }
+}

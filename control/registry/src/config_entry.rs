@@ -1,0 +1,100 @@
+//! Writes and reads config entries.
+//!
+//! An entry is stored as the canonical JSON that was accepted, and parsed once. A write or removal that would break
+//! another entry is refused: for example, routers and splitters require HTTP services.
+
+use callboard_proto::Index;
+use callboard_proto::api::discovery_chain::Chain;
+use callboard_proto::config_entry::compile::{Asked, compile};
+use callboard_proto::config_entry::{EntryKind, InvalidEntry};
+use callboard_proto::text::Text;
+
+use crate::command::{Outcome, Refusal};
+use crate::state::{Change, Registry};
+use crate::table::{ConfigRow, ConfigTable, folded};
+use crate::topic::Topic;
+
+/// The kinds of entries that discovery chains are compiled from.
+pub const CHAIN_KINDS: [EntryKind; 5] = [
+    EntryKind::ServiceDefaults,
+    EntryKind::ProxyDefaults,
+    EntryKind::ServiceRouter,
+    EntryKind::ServiceSplitter,
+    EntryKind::ServiceResolver,
+];
+
+impl Registry {
+    pub(crate) fn set_config(&mut self, body: Text, cas: Option<Index>, change: &mut Change<'_>) -> Outcome {
+        let row = match ConfigRow::read(body, change.at, change.at) {
+            Ok(row) => row,
+            Err(reason) => return Outcome::Refused(Refusal::ConfigEntry(reason)),
+        };
+        let place = (row.entry.kind(), folded(row.entry.name()));
+        let known = self.config.rows.get(&place);
+        if cas.is_some_and(|index| index != known.map_or(Index::ZERO, |known| known.modified)) {
+            return Outcome::ConditionMet(false);
+        }
+        if known.is_some_and(|known| known.body == row.body) {
+            return Outcome::ConditionMet(true);
+        }
+        let created = known.map_or(change.at, |known| known.created);
+        let mut config = self.config.clone();
+        config.rows.insert(place.clone(), ConfigRow { created, ..row });
+        self.replace_config(config, place.0, change)
+    }
+
+    pub(crate) fn delete_config(
+        &mut self,
+        kind: EntryKind,
+        name: &str,
+        cas: Option<Index>,
+        change: &mut Change<'_>,
+    ) -> Outcome {
+        let place = (kind, folded(name));
+        let Some(known) = self.config.rows.get(&place) else {
+            return Outcome::ConditionMet(cas.is_none_or(|index| index == Index::ZERO));
+        };
+        if cas.is_some_and(|index| index != known.modified) {
+            return Outcome::ConditionMet(false);
+        }
+        let mut config = self.config.clone();
+        config.rows.remove(&place);
+        self.replace_config(config, kind, change)
+    }
+
+    fn replace_config(&mut self, mut config: ConfigTable, kind: EntryKind, change: &mut Change<'_>) -> Outcome {
+        if let Err(error) = config.check() {
+            return Outcome::Refused(Refusal::ConfigEntry(error.0));
+        }
+        config.changed.insert(kind, change.touch(Topic::Config(kind)));
+        self.config = config;
+        Outcome::ConditionMet(true)
+    }
+}
+
+impl Registry {
+    /// Returns an entry.
+    #[must_use]
+    pub fn config(&self, kind: EntryKind, name: &str) -> Option<&ConfigRow> {
+        self.config.rows.get(&(kind, folded(name)))
+    }
+
+    /// Compiles the discovery chain of a service.
+    ///
+    /// # Errors
+    /// When entries contradict each other, which writes prevent.
+    pub fn chain(&self, asked: Asked<'_>) -> Result<Chain, InvalidEntry> {
+        compile(&self.config, asked)
+    }
+
+    /// The entries of a kind, by name.
+    pub fn configs(&self, kind: EntryKind) -> impl Iterator<Item = &ConfigRow> {
+        self.config.of(kind)
+    }
+
+    /// The index of the last change or removal of any entry of a kind.
+    #[must_use]
+    pub fn config_index(&self, kind: EntryKind) -> Index {
+        self.config.changed.get(&kind).copied().unwrap_or_default()
+    }
+}

@@ -1,0 +1,54 @@
+//! The registry: a deterministic state machine, driven by commands.
+//!
+//! `apply` is the only way to change it. It uses no clock, no random numbers and no settings, so replicas that apply
+//! the same commands have identical state. Rows are in persistent maps: cloning is cheap, and a reader keeps the state
+//! that it started with. `callboard-cluster` applies the commands; all other crates read.
+//!
+//! [`prepared_query`] evaluates prepared queries, and [`snapshot`] reads and writes archives of a registry.
+
+mod acl;
+mod apply;
+mod autopilot;
+mod catalog;
+mod checkpoint;
+mod command;
+mod config_entry;
+mod connect;
+mod coordinate;
+mod decision;
+mod excerpt;
+mod invariants;
+mod kv;
+mod mesh;
+mod node;
+pub mod prepared_query;
+mod query;
+mod restore;
+mod row_change;
+mod session;
+mod slot;
+pub mod snapshot;
+mod state;
+mod table;
+mod topic;
+mod txn;
+
+#[cfg(test)]
+mod tests;
+
+pub use checkpoint::CheckpointError;
+pub use command::{
+    AclCommand, AclRefusal, AutopilotCommand, AutopilotSettings, COORDINATES_MAX, CaRoot, CaSettings, Command,
+    CommercialSettings, ConnectCommand, DECISION_COMMANDS, DecisionCommand, DecisionVerb, Hidden, KvCondition, KvVerb,
+    Missing, NEWEST_COMMANDS, NewTokens, NodeCoordinate, NodeUpdate, Outcome, PIECE_MAX, Piece, Prune, QueryBody,
+    QueryCommand, RESTORE_MAX, ROOTS_MAX, Refusal, Registration, RestoreCommand, RowVerb, SECRET_COMMANDS, TxnFault,
+    TxnOp, TxnOutcome, TxnRow, Write, entry_beginning, known_entry,
+};
+pub use config_entry::CHAIN_KINDS;
+pub use excerpt::Excerpt;
+pub use query::Resolved;
+pub use row_change::{CheckChange, RowChange};
+pub use session::SessionChange;
+pub use state::Registry;
+pub use table::{AutopilotRow, ConfigRow, DecisionRow, QueryRow, ServiceRow};
+pub use topic::{AclTopic, ChangedTopics, Topic};

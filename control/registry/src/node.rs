@@ -1,0 +1,119 @@
+//! Writes, reads, renames and removes nodes.
+//!
+//! A name stays reserved for its node while that node is alive. An id belongs to one node: a registration of the same
+//! id under another name replaces the old node and everything on it.
+
+use std::sync::Arc;
+
+use callboard_proto::check::SERF_HEALTH;
+use callboard_proto::{CheckStatus, Index, InstanceId, Node, NodeName};
+
+use crate::command::{NodeUpdate, Outcome, Refusal};
+use crate::state::{Change, Registry};
+use crate::topic::Topic;
+
+impl Registry {
+    /// Returns whether a node may be written under its name.
+    pub(crate) fn fits_node(&self, key: &NodeName, node: &Node, update: NodeUpdate) -> Result<(), Refusal> {
+        let known = self.nodes.get(key);
+        match update {
+            NodeUpdate::Skip if known.is_none() => return Err(Refusal::MissingNode),
+            NodeUpdate::Skip | NodeUpdate::Ensure => return Ok(()),
+            NodeUpdate::Put => {}
+        }
+        let reserved = |name: &NodeName, by: &Node| {
+            let (id, name, holder, address) = (node.id.clone(), name.clone(), by.id.clone(), by.address.clone());
+            Err(Refusal::NameReserved { id, name, holder, address })
+        };
+        if let Some(known) = known
+            && !node.id.is_empty()
+            && !known.id.is_empty()
+            && node.id != known.id
+            && self.is_alive(key)
+        {
+            return reserved(&node.name, known);
+        }
+        match self.namesake(key, node) {
+            Some(before) if self.is_alive(&before.name.folded()) => reserved(&before.name, before),
+            _ => Ok(()),
+        }
+    }
+
+    /// The node with the same id and another name, which this one replaces.
+    pub(crate) fn namesake(&self, key: &NodeName, node: &Node) -> Option<&Arc<Node>> {
+        if node.id.is_empty() {
+            return None;
+        }
+        let same = self.node_ids.range((node.id.clone(), NodeName::none())..).take_while(|(id, _)| *id == node.id);
+        same.map(|(_, other)| other).find(|other| *other != key).and_then(|other| self.nodes.get(other))
+    }
+
+    /// Returns whether the cluster members see the node as alive.
+    fn is_alive(&self, key: &NodeName) -> bool {
+        self.check(key, SERF_HEALTH).is_some_and(|check| check.status != CheckStatus::Critical)
+    }
+
+    pub(crate) fn put_node(&mut self, key: &NodeName, mut node: Node, change: &mut Change<'_>) {
+        let known = self.nodes.get(key).cloned();
+        if known.as_ref().is_some_and(|known| known.same_as(&node)) {
+            return;
+        }
+        node.created = known.as_ref().map_or(change.at, |known| known.created);
+        node.modified = change.touch_on(key, Topic::Nodes);
+        self.table_indexes.nodes = change.at;
+        if let Some(known) = &known {
+            self.node_ids.remove(&(known.id.clone(), key.clone()));
+        }
+        if !node.id.is_empty() {
+            self.node_ids.insert((node.id.clone(), key.clone()));
+        }
+        self.nodes.insert(key.clone(), Arc::new(node));
+        self.bump_services_on(key, change);
+        if known.is_none() {
+            self.note_node_returned(key, change);
+        }
+    }
+
+    pub(crate) fn deregister_node(&mut self, node: &NodeName, change: &mut Change<'_>) -> Outcome {
+        let key = node.folded();
+        if !self.nodes.contains_key(&key) {
+            return Outcome::Done;
+        }
+        // First, so that removed checks need not search for dependent sessions.
+        self.end_sessions_on(&key, change);
+        let instances: Vec<_> = self.instances_on(&key).map(|instance| instance.id.clone()).collect();
+        for id in instances {
+            self.remove_instance(&key, &id, change);
+        }
+        let checks: Vec<_> = self.checks_on(&key).map(|check| check.id.clone()).collect();
+        for id in checks {
+            self.remove_check(&key, &id, change);
+        }
+        self.note_gone(&key, &InstanceId::none(), change);
+        self.remove_coordinate(&key, change);
+        if let Some(node) = self.nodes.remove(&key) {
+            self.node_ids.remove(&(node.id.clone(), key.clone()));
+        }
+        self.table_indexes.nodes = change.touch_on(&key, Topic::Nodes);
+        Outcome::Done
+    }
+}
+
+impl Registry {
+    /// All nodes, by name.
+    pub fn nodes(&self) -> impl Iterator<Item = &Arc<Node>> {
+        self.nodes.values()
+    }
+
+    /// One node.
+    #[must_use]
+    pub fn node(&self, name: &NodeName) -> Option<&Arc<Node>> {
+        self.nodes.get(&name.folded())
+    }
+
+    /// The index of the last change of any node.
+    #[must_use]
+    pub fn nodes_index(&self) -> Index {
+        self.table_indexes.nodes
+    }
+}

@@ -1,0 +1,152 @@
+//! Writes prepared queries, and resolves their names.
+//!
+//! A query is stored as the JSON that was accepted, and parsed once. Names are unique without regard to case. The name
+//! of a template is a prefix; the longest matching prefix answers, unless a query has the exact name. A query may be
+//! bound to a session, whose end deletes it. Queries are executed elsewhere.
+
+use std::sync::Arc;
+
+use callboard_proto::Index;
+use callboard_proto::prepared::{InvalidQuery, QueryDefinition, uuid_form};
+use callboard_proto::text::Text;
+
+use crate::command::{Outcome, QueryCommand, Refusal};
+use crate::state::{Change, Registry};
+use crate::table::{QueryRow, folded};
+use crate::topic::Topic;
+
+/// The query for a name.
+#[derive(Debug)]
+pub struct Resolved<'a> {
+    /// The matching row.
+    pub row: &'a QueryRow,
+    /// The query to execute.
+    pub query: Arc<QueryDefinition>,
+}
+
+impl Registry {
+    pub(crate) fn apply_query(&mut self, command: QueryCommand, change: &mut Change<'_>) -> Outcome {
+        let (body, is_new) = match command {
+            QueryCommand::Create(body) => (body, true),
+            QueryCommand::Update(body) => (body, false),
+            QueryCommand::Delete(id) => return self.delete_query(&id, change),
+        };
+        let row = match QueryRow::read(body, change.at, change.at) {
+            Ok(row) => row,
+            Err(reason) => return Outcome::Refused(Refusal::Query(reason)),
+        };
+        let definition = row.definition.clone();
+        let known = self.queries.rows.get(&*definition.id);
+        let refuse = |refusal| Outcome::Refused(refusal);
+        if known.is_none() != is_new {
+            return refuse(match is_new {
+                true => Refusal::Query(format!("query ID {:?} exists already", definition.id)),
+                false => Refusal::UnknownQuery,
+            });
+        }
+        if known.is_some_and(|known| known.body == row.body) {
+            return Outcome::Done;
+        }
+        let name = &definition.name;
+        if !definition.session.is_empty() && !self.sessions.contains_key(&*definition.session) {
+            return refuse(Refusal::InvalidSession(definition.session.as_str().into()));
+        }
+        if self.queries.has_name(&definition) {
+            return refuse(Refusal::Query(format!("query name {name:?} aliases an existing query name")));
+        }
+        if uuid_form(name).is_some_and(|id| self.queries.rows.contains_key(&*id)) {
+            return refuse(Refusal::Query(format!("query name {name:?} aliases an existing query ID")));
+        }
+        let created = known.map_or(change.at, |known| known.created);
+        self.queries.insert(QueryRow { created, ..row });
+        self.queries.changed = change.touch(Topic::Queries);
+        Outcome::Done
+    }
+
+    fn delete_query(&mut self, id: &Text, change: &mut Change<'_>) -> Outcome {
+        if self.queries.remove(id).is_none() {
+            return Outcome::Refused(Refusal::UnknownQuery);
+        }
+        self.queries.changed = change.touch(Topic::Queries);
+        Outcome::Done
+    }
+
+    /// Removes the queries bound to a session.
+    pub(crate) fn end_queries_of(&mut self, session: &Text, change: &mut Change<'_>) {
+        let bound = self.queries.bound.range((session.clone(), Text::default())..);
+        let bound = bound.take_while(|((other, _), ())| other == session).map(|((_, id), ())| id.clone());
+        for id in bound.collect::<Vec<_>>() {
+            self.delete_query(&id, change);
+        }
+    }
+}
+
+impl Registry {
+    /// Returns a query.
+    #[must_use]
+    pub fn query(&self, id: &str) -> Option<&QueryRow> {
+        self.queries.rows.get(id)
+    }
+
+    /// All queries, by id.
+    pub fn queries(&self) -> impl Iterator<Item = &QueryRow> {
+        self.queries.rows.values()
+    }
+
+    /// The index of the last change or removal of any query.
+    #[must_use]
+    pub fn queries_index(&self) -> Index {
+        self.queries.changed
+    }
+
+    /// Resolves an id or a name.
+    ///
+    /// # Errors
+    /// When a template is requested by its id, or cannot be rendered for this name.
+    pub fn resolve_query(&self, id_or_name: &str) -> Result<Option<Resolved<'_>>, InvalidQuery> {
+        if let Some(row) = uuid_form(id_or_name).and_then(|id| self.queries.rows.get(&*id)) {
+            if row.definition.is_template() {
+                let text = "prepared query templates can only be resolved up by name, not by ID";
+                return Err(InvalidQuery(text.to_owned()));
+            }
+            return Ok(Some(Resolved { row, query: row.definition.clone() }));
+        }
+        let name = folded(id_or_name);
+        let of = |id: &Text| self.queries.rows.get(id);
+        if let Some(row) = self.queries.names.get(&name).and_then(of) {
+            return Ok(Some(Resolved { row, query: row.definition.clone() }));
+        }
+        let cuts = (0..=name.len()).rev().filter(|place| name.is_char_boundary(*place));
+        let Some(row) = cuts.filter_map(|place| self.queries.templates.get(&name[..place])).find_map(of) else {
+            return Ok(None);
+        };
+        let query = row.pattern.render(&row.definition, id_or_name)?;
+        Ok(Some(Resolved { row, query: Arc::new(query) }))
+    }
+
+    /// Every query has the right key, and its session exists.
+    pub(crate) fn verify_queries(&self) -> Result<(), String> {
+        let fact = |holds: bool, text: &dyn Fn() -> String| if holds { Ok(()) } else { Err(text()) };
+        let table = &self.queries;
+        fact(table.changed <= self.index, &|| "queries are past the index".to_owned())?;
+        let (mut named, mut bound) = (0, 0);
+        for (id, row) in &table.rows {
+            let definition = &row.definition;
+            fact(**id == *definition.id, &|| format!("query {} stands under {id}", definition.id))?;
+            fact(row.modified <= table.changed, &|| format!("query {id} is newer than its table"))?;
+            let names = if definition.is_template() { &table.templates } else { &table.names };
+            if definition.is_template() || !definition.name.is_empty() {
+                named += 1;
+                let found = names.get(&folded(&definition.name));
+                fact(found == Some(id), &|| format!("query {id} is missing under its name"))?;
+            }
+            if !definition.session.is_empty() {
+                bound += 1;
+                let lives = self.sessions.contains_key(&*definition.session);
+                fact(lives, &|| format!("query {id} is bound to no session"))?;
+            }
+        }
+        fact(named == table.names.len() + table.templates.len(), &|| "a name of no query".to_owned())?;
+        fact(bound == table.bound.len(), &|| "a session is bound to no query".to_owned())
+    }
+}

@@ -1,0 +1,93 @@
+//! The state of the registry, and the record of one command's changes.
+
+use std::sync::Arc;
+
+use callboard_proto::kv::KvEntry;
+use callboard_proto::session::SessionRow;
+use callboard_proto::text::Text;
+use callboard_proto::{Check, CheckId, Index, Instance, InstanceId, Node, NodeName, ServiceName};
+use imbl::{OrdMap, OrdSet};
+
+use crate::table::{
+    AclTables, AutopilotRow, ConfigTable, ConnectTable, CoordinateTable, DecisionRow, KvKey, MeshTable, QueryTable,
+    ServiceRow, SlotTable, Staged, TableIndexes, Tombstones,
+};
+use crate::topic::{ChangedTopics, Topic};
+
+/// The whole state. Names are folded in keys; rows keep the case in which they were written.
+#[derive(Debug, Clone, Default)]
+pub struct Registry {
+    pub(crate) index: Index,
+    pub(crate) nodes: OrdMap<NodeName, Arc<Node>>,
+    /// The ids of nodes, each with its node.
+    pub(crate) node_ids: OrdSet<(Text, NodeName)>,
+    pub(crate) instances: OrdMap<(NodeName, InstanceId), Arc<Instance>>,
+    pub(crate) services: OrdMap<ServiceName, ServiceRow>,
+    /// By node, instance (none for a check of the node) and id.
+    pub(crate) checks: OrdMap<(NodeName, InstanceId, CheckId), Arc<Check>>,
+    /// The instance of each check; check ids are unique on a node.
+    pub(crate) check_owners: OrdMap<(NodeName, CheckId), InstanceId>,
+    /// By node and instance (none for the node itself).
+    pub(crate) decisions: OrdMap<(NodeName, InstanceId), Arc<DecisionRow>>,
+    pub(crate) kv: OrdMap<KvKey, Arc<KvEntry>>,
+    pub(crate) sessions: OrdMap<Text, Arc<SessionRow>>,
+    /// The sessions of each node.
+    pub(crate) sessions_on: OrdSet<(NodeName, Text)>,
+    /// The keys locked by each session.
+    pub(crate) locks: OrdSet<(Text, Text)>,
+    pub(crate) tombstones: Tombstones,
+    pub(crate) config: ConfigTable,
+    pub(crate) acl: AclTables,
+    pub(crate) connect: ConnectTable,
+    pub(crate) slots: SlotTable,
+    pub(crate) queries: QueryTable,
+    pub(crate) autopilot: Option<AutopilotRow>,
+    pub(crate) coordinates: CoordinateTable,
+    pub(crate) mesh: MeshTable,
+    pub(crate) staged: Option<Staged>,
+    pub(crate) table_indexes: TableIndexes,
+    /// How often this process has replaced the whole state. Not part of the state, and never written.
+    pub(crate) restore_generation: u64,
+}
+
+/// The changes of a command while it is applied.
+pub(crate) struct Change<'a> {
+    /// The index of the command, if it changes anything.
+    pub(crate) at: Index,
+    pub(crate) changed: bool,
+    pub(crate) touched: &'a mut ChangedTopics,
+}
+
+impl Change<'_> {
+    pub(crate) fn touch(&mut self, topic: Topic) -> Index {
+        self.changed = true;
+        self.touched.add(topic);
+        self.at
+    }
+
+    /// As [`Self::touch`], for a row that belongs to a node.
+    pub(crate) fn touch_on(&mut self, node: &NodeName, topic: Topic) -> Index {
+        self.touched.add(Topic::Node(node.clone()));
+        self.touch(topic)
+    }
+}
+
+impl Registry {
+    /// Marks this state as the replacement of another one.
+    #[must_use]
+    pub fn replacing(self, other: &Registry) -> Registry {
+        Registry { restore_generation: other.restore_generation + 1, ..self }
+    }
+
+    /// The number of complete replacements before this state. Indexes of different generations cannot be compared.
+    #[must_use]
+    pub fn restore_generation(&self) -> u64 {
+        self.restore_generation
+    }
+
+    /// The index: the number of commands that changed something.
+    #[must_use]
+    pub fn index(&self) -> Index {
+        self.index
+    }
+}

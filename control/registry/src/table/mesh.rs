@@ -1,0 +1,77 @@
+//! The table of services with mesh TLS, and the numbers of their virtual addresses.
+
+use std::sync::Arc;
+
+use callboard_proto::{Instance, InstanceId, NodeName, ServiceName};
+use imbl::{OrdMap, OrdSet};
+use serde::{Deserialize, Serialize};
+
+use super::id_allocator::IdAllocator;
+
+type InstanceKey = (NodeName, InstanceId);
+
+/// Every service with mesh instances, by folded name.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct MeshTable {
+    pub(crate) services: OrdMap<ServiceName, MeshMembers>,
+    pub(crate) free: IdAllocator,
+}
+
+/// The mesh instances of a service.
+#[derive(Debug, Clone)]
+pub(crate) struct MeshMembers {
+    pub(crate) members: OrdSet<InstanceKey>,
+    /// The number of its virtual address, from 0.
+    pub(crate) number: u32,
+}
+
+/// The table in a checkpoint: the numbers, because they depend on the order of past registrations.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct MeshRows(Vec<(ServiceName, u32)>);
+
+impl MeshTable {
+    /// Adds an instance, if it accepts mesh TLS.
+    pub(crate) fn join(&mut self, place: &InstanceKey, instance: &Instance) {
+        let Some(service) = instance.mesh_service() else { return };
+        let speakers = self.services.entry(service.folded());
+        let speakers = speakers.or_insert_with(|| MeshMembers { members: OrdSet::new(), number: self.free.allocate() });
+        speakers.members.insert(place.clone());
+    }
+
+    /// Removes an instance before it is deleted or changed.
+    pub(crate) fn leave(&mut self, place: &InstanceKey, instance: &Instance) {
+        let Some(service) = instance.mesh_service().map(|service| service.folded()) else { return };
+        let Some(speakers) = self.services.get_mut(&service) else { return };
+        speakers.members.remove(place);
+        if speakers.members.is_empty() {
+            self.free.release(speakers.number);
+            self.services.remove(&service);
+        }
+    }
+
+    pub(crate) fn rows(&self) -> MeshRows {
+        MeshRows(self.services.iter().map(|(service, speakers)| (service.clone(), speakers.number)).collect())
+    }
+
+    /// Builds the table from instances and stored numbers. Services without a number get one, in the order of their
+    /// names.
+    pub(crate) fn from_rows<'a>(
+        rows: MeshRows,
+        instances: impl Iterator<Item = (&'a InstanceKey, &'a Arc<Instance>)>,
+    ) -> Result<MeshTable, String> {
+        let used = rows.0.iter().map(|(_, number)| *number).collect();
+        let free = IdAllocator::with_used(used).ok_or("two services have one virtual address")?;
+        let known = rows.0.into_iter();
+        let services =
+            known.map(|(service, number)| (service, MeshMembers { members: OrdSet::new(), number })).collect();
+        let mut table = MeshTable { services, free };
+        let mut speaking: Vec<_> = instances
+            .filter_map(|(place, instance)| Some((instance.mesh_service()?.folded(), place, instance)))
+            .collect();
+        speaking.sort_by(|one, other| (&one.0, one.1).cmp(&(&other.0, other.1)));
+        for (_, place, instance) in speaking {
+            table.join(place, instance);
+        }
+        Ok(table)
+    }
+}

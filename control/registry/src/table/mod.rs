@@ -1,0 +1,37 @@
+//! The tables of the registry: rows with the indexes over them, and their form in a checkpoint.
+//!
+//! A table keeps its own indexes consistent; rules between tables are the registry's.
+
+mod acl;
+mod autopilot;
+mod config_entry;
+mod connect;
+mod coordinate;
+mod decision;
+mod id_allocator;
+mod indexes;
+mod kv_key;
+mod mesh;
+mod query;
+mod service;
+mod slots;
+mod staged;
+mod tombstones;
+
+pub(crate) use acl::{AclChanged, AclRows, AclTables};
+pub use autopilot::AutopilotRow;
+pub use config_entry::ConfigRow;
+pub(crate) use config_entry::{ConfigTable, folded};
+pub(crate) use connect::ConnectTable;
+pub(crate) use coordinate::{CoordinateRows, CoordinateTable};
+pub use decision::DecisionRow;
+pub(crate) use id_allocator::IdAllocator;
+pub(crate) use indexes::TableIndexes;
+pub(crate) use kv_key::KvKey;
+pub(crate) use mesh::{MeshMembers, MeshRows, MeshTable};
+pub use query::QueryRow;
+pub(crate) use query::QueryTable;
+pub use service::ServiceRow;
+pub(crate) use slots::{SlotRows, SlotTable};
+pub(crate) use staged::Staged;
+pub(crate) use tombstones::Tombstones;

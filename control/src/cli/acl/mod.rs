@@ -1,9 +1,0 @@
-//! `acl`: tokens, policies, roles, auth methods and binding rules.
-
-mod auth_method;
-mod command;
-mod format;
-mod policy;
-mod token;
-
-pub(super) use command::{Acl, run};

@@ -1,6 +1,0 @@
-//! `exec`: run a program on other nodes and print what it says.
-
-mod command;
-mod results;
-
-pub(super) use command::{Exec, run};

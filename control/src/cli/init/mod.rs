@@ -1,6 +1,0 @@
-//! `init`: everything that a new secure cluster needs, in one folder. `files` makes the contents, `command` writes them.
-
-mod command;
-mod files;
-
-pub(super) use command::{Init, run};

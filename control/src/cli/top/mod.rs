@@ -1,7 +1,0 @@
-//! `top`: success rate, volume and latency of calls, as SDKs and sidecars report them.
-
-mod command;
-mod display;
-mod screen;
-
-pub(super) use command::{Top, run};

@@ -1,0 +1,103 @@
+//! Runs the watches of the configuration, one task each.
+
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
+
+use anyhow::Context as _;
+use callboard::check::Context;
+use callboard_api::{Api, read_locally};
+use callboard_node::text::printable::one_line;
+use callboard_node::watch_handler::{Found, Progress, ROUND_MIN, WatchDefinition};
+use parking_lot::Mutex;
+use tokio::time::{Instant, sleep_until};
+use tokio_util::sync::{CancellationToken, DropGuard};
+use tokio_util::task::TaskTracker;
+use tracing::{debug, info, warn};
+
+/// The pause after a failed query. It does not grow, so that a watch goes on soon after a leader or its token exists.
+const RETRY: Duration = Duration::from_secs(2);
+
+/// The running watches.
+pub(crate) struct Watches {
+    /// Weak, because the API holds the reloader, which holds this.
+    api: OnceLock<Weak<Api>>,
+    running: Mutex<Vec<(WatchDefinition, DropGuard)>>,
+    tasks: TaskTracker,
+    stop: CancellationToken,
+}
+
+impl Watches {
+    pub(crate) fn new(tasks: TaskTracker, stop: CancellationToken) -> Watches {
+        Watches { api: OnceLock::new(), running: Mutex::default(), tasks, stop }
+    }
+
+    /// Starts the first watches.
+    pub(crate) fn start(&self, api: &Arc<Api>, definitions: &[WatchDefinition]) {
+        self.api.get_or_init(|| Arc::downgrade(api));
+        self.apply(definitions);
+    }
+
+    /// Starts new watches and stops those that are no longer defined. The others go on, without a run of their handler.
+    pub(crate) fn apply(&self, definitions: &[WatchDefinition]) {
+        let Some(api) = self.api.get().and_then(Weak::upgrade) else { return };
+        let mut running = self.running.lock();
+        let mut before = std::mem::take(&mut *running);
+        for definition in definitions {
+            if let Some(position) = before.iter().position(|(known, _)| known == definition) {
+                running.push(before.swap_remove(position));
+                continue;
+            }
+            let stop = self.stop.child_token();
+            self.tasks.spawn(follow(api.clone(), definition.clone(), stop.clone()));
+            running.push((definition.clone(), stop.drop_guard()));
+        }
+    }
+}
+
+async fn follow(api: Arc<Api>, definition: WatchDefinition, stop: CancellationToken) {
+    let watch = definition.target.as_str();
+    let (mut progress, context) = (Progress::new(definition.kind), Context::new());
+    let (mut next, mut last_failure) = (Instant::now(), None);
+    loop {
+        let round = async {
+            sleep_until(next).await;
+            next = Instant::now() + ROUND_MIN;
+            poll(&api, &definition, progress.index()).await
+        };
+        let result = tokio::select! {
+            // A node that stops also ends its blocking queries.
+            biased;
+            () = stop.cancelled() => return,
+            result = round => result,
+        };
+        let found = match result {
+            Ok(found) => found,
+            Err(error) => {
+                let error = format!("{error:#}");
+                if last_failure.as_ref() != Some(&error) {
+                    warn!(watch, error, "the query of a watch failed; retrying");
+                }
+                (next, last_failure) = (Instant::now() + RETRY, Some(error));
+                continue;
+            }
+        };
+        if last_failure.take().is_some() {
+            info!(watch, "the query of a watch succeeds again");
+        }
+        let Some(change) = progress.advance(found) else { continue };
+        match definition.handler.run(&change, &context, &stop).await {
+            Ok(Some(output)) => debug!(watch, output, "ran the handler of a watch"),
+            Ok(None) => return,
+            Err(error) => warn!(watch, error = &error as &dyn std::error::Error, "the handler of a watch failed"),
+        }
+    }
+}
+
+async fn poll(api: &Api, definition: &WatchDefinition, index: u64) -> anyhow::Result<Found> {
+    let target = definition.target.clone().parameter_if("index", &index.to_string(), index > 0);
+    let (head, body) = read_locally(api, target.as_str(), definition.token.as_ref()).await?.into_parts();
+    if !definition.kind.is_result(head.status) {
+        anyhow::bail!("{}: {}", head.status, one_line(String::from_utf8_lossy(&body).trim()));
+    }
+    definition.kind.decode(head.status, &head.headers, &body).context("unexpected response")
+}

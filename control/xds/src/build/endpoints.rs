@@ -1,0 +1,170 @@
+//! Endpoints: the instances of a target and of its failover targets, in priorities by zone.
+//!
+//! The own zone comes first. gRPC clients leave a priority only when all of its instances fail, so a small own zone would
+//! get all calls: below 1/1.4 of the mean zone, the others share its priority and take over a part in proportion.
+
+use std::collections::{BTreeMap, HashSet};
+
+use super::input::{Backend, ClientKind, End, Input};
+use crate::message::{Address, ClusterLoadAssignment, Endpoint, LbEndpoint, Locality, LocalityLbEndpoints};
+
+/// How much more than its share of the calls a zone can take.
+const SPARE: f64 = 1.4;
+/// The sum of the weights of localities that share a priority.
+const WEIGHTS: f64 = 1_000_000.0;
+
+/// How instances are grouped.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Grouping {
+    /// A locality for each weight, because round robin of gRPC clients knows the weights of localities only.
+    ByWeight,
+    /// One locality. A ring multiplies the weights of localities and instances.
+    Together,
+}
+
+pub(super) fn assignment(input: &Input<'_>, end: &End<'_>) -> ClusterLoadAssignment {
+    let is_ring = end.policy.is_some_and(|policy| matches!(policy.policy.as_str(), "ring_hash" | "maglev"));
+    let grouping = match input.client {
+        ClientKind::Grpc | ClientKind::GrpcCore if !is_ring => Grouping::ByWeight,
+        _ => Grouping::Together,
+    };
+    let failover = end.resolver.failover.iter().flat_map(|failover| &failover.targets);
+    let targets = std::iter::once(&end.resolver.target).chain(failover);
+    let found = distinct(targets.clone().map(|target| input.backends.get(target).map_or(&[][..], Vec::as_slice)));
+    let levels = targets.zip(&found).flat_map(|(target, backends)| {
+        let region = if *target == end.resolver.target { "" } else { target.as_str() };
+        levels(backends, region, input.zone, grouping)
+    });
+    let localities = levels.zip(0..).flat_map(|(level, priority)| {
+        level.into_iter().map(move |locality| LocalityLbEndpoints { priority, ..locality })
+    });
+    ClusterLoadAssignment { cluster_name: input.cluster_name(&end.resolver.target), endpoints: localities.collect() }
+}
+
+/// The instances of targets, without those whose address came before: gRPC clients refuse an assignment that has an address
+/// twice. Subsets overlap, and an address can be registered under two IDs.
+fn distinct<'a>(targets: impl Iterator<Item = &'a [Backend]>) -> Vec<Vec<Backend>> {
+    let mut seen = HashSet::new();
+    let mut is_new = |backend: &&Backend| seen.insert((backend.address, backend.port));
+    targets.map(|backends| backends.iter().filter(&mut is_new).cloned().collect()).collect()
+}
+
+/// The localities of one target, by priority. None is empty. No two have the same name, also in different priorities, because
+/// gRPC in Java knows one of them only; so failover targets are regions.
+fn levels(backends: &[Backend], region: &str, zone: &str, grouping: Grouping) -> Vec<Vec<LocalityLbEndpoints>> {
+    let is_own = |backend: &&Backend| !zone.is_empty() && &*backend.zone == zone;
+    let (own, others): (Vec<&Backend>, Vec<&Backend>) = backends.iter().partition(is_own);
+    let share = own_share(&own, &others);
+    if grouping == Grouping::ByWeight && share > 0.0 && share < 1.0 {
+        let own = localities(&own, region, zone, grouping);
+        let others = localities(&others, region, "", grouping);
+        return vec![scaled(own, share).chain(scaled(others, 1.0 - share)).collect()];
+    }
+    let levels = [localities(&own, region, zone, grouping), localities(&others, region, "", grouping)];
+    levels.into_iter().filter(|level| !level.is_empty()).collect()
+}
+
+/// The share of the calls that the own zone can take.
+fn own_share(own: &[&Backend], others: &[&Backend]) -> f64 {
+    let weight = |backends: &[&Backend]| backends.iter().map(|backend| f64::from(backend.weight)).sum::<f64>();
+    let zones = others.iter().map(|backend| &*backend.zone).collect::<std::collections::BTreeSet<_>>().len() + 1;
+    let mean = (weight(own) + weight(others)) / zones as f64;
+    if mean > 0.0 { (SPARE * weight(own) / mean).min(1.0) } else { 0.0 }
+}
+
+/// The localities with weights that add up to a share.
+fn scaled(localities: Vec<LocalityLbEndpoints>, share: f64) -> impl Iterator<Item = LocalityLbEndpoints> {
+    let weight = |locality: &LocalityLbEndpoints| f64::from(locality.load_balancing_weight.unwrap_or(1));
+    let total: f64 = localities.iter().map(weight).sum();
+    localities.into_iter().map(move |locality| {
+        let scaled = (WEIGHTS * share * weight(&locality) / total).round().max(1.0);
+        LocalityLbEndpoints { load_balancing_weight: Some(scaled as u32), ..locality }
+    })
+}
+
+/// `zone` is the name of a locality that has all instances.
+fn localities(backends: &[&Backend], region: &str, zone: &str, grouping: Grouping) -> Vec<LocalityLbEndpoints> {
+    let mut groups: BTreeMap<(&str, u32), Vec<&Backend>> = BTreeMap::new();
+    for backend in backends {
+        let group = match grouping {
+            Grouping::ByWeight => (&*backend.zone, backend.weight),
+            Grouping::Together => (zone, 0),
+        };
+        groups.entry(group).or_default().push(backend);
+    }
+    let locality = |((zone, class), members): ((&str, u32), Vec<&Backend>)| {
+        let weight = members.iter().map(|backend| backend.weight).fold(0, u32::saturating_add);
+        let class = if class == 0 { String::new() } else { format!("weight-{class}") };
+        LocalityLbEndpoints {
+            locality: Some(Locality { region: region.to_owned(), zone: zone.to_owned(), sub_zone: class }),
+            lb_endpoints: members.into_iter().map(endpoint).collect(),
+            load_balancing_weight: Some(weight.max(1)),
+            priority: 0,
+        }
+    };
+    groups.into_iter().map(locality).collect()
+}
+
+fn endpoint(backend: &Backend) -> LbEndpoint {
+    let endpoint = Endpoint { address: Some(Address::of(backend.address, backend.port)) };
+    LbEndpoint { endpoint: Some(endpoint), load_balancing_weight: Some(backend.weight) }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::IpAddr;
+
+    use super::*;
+
+    fn backends(zones: &[(&str, u32)]) -> Vec<Backend> {
+        let backend = |(place, (zone, weight)): (usize, &(&str, u32))| Backend {
+            address: IpAddr::from([127, 0, 0, 1]),
+            port: place as u16 + 1,
+            weight: *weight,
+            zone: (*zone).into(),
+        };
+        zones.iter().enumerate().map(backend).collect()
+    }
+
+    /// By priority: zone, weight of the locality, number of instances.
+    fn shown(zones: &[(&str, u32)], own: &str, grouping: Grouping) -> Vec<Vec<(String, u32, usize)>> {
+        let shown = |locality: LocalityLbEndpoints| {
+            let zone = locality.locality.expect("every group has a locality").zone;
+            (zone, locality.load_balancing_weight.expect("every locality has a weight"), locality.lb_endpoints.len())
+        };
+        let levels = levels(&backends(zones), "", own, grouping);
+        levels.into_iter().map(|level| level.into_iter().map(shown).collect()).collect()
+    }
+
+    #[test]
+    fn the_own_zone_comes_first() {
+        let zones = [("a", 1), ("b", 1), ("a", 1), ("b", 1)];
+        let expected = vec![vec![("a".to_owned(), 2, 2)], vec![("b".to_owned(), 2, 2)]];
+        assert_eq!(shown(&zones, "a", Grouping::ByWeight), expected);
+        assert_eq!(shown(&zones, "c", Grouping::Together), [[(String::new(), 4, 4)]]);
+        let expected = [[("a".to_owned(), 2, 2)], [(String::new(), 2, 2)]];
+        assert_eq!(shown(&zones, "a", Grouping::Together), expected);
+        assert!(shown(&[], "a", Grouping::ByWeight).is_empty());
+    }
+
+    #[test]
+    fn a_small_own_zone_shares_its_calls() {
+        // The mean zone has 5, of which the own one can take 1.4 times its 1.
+        let zones = [("a", 1), ("b", 9)];
+        let expected = [[("a".to_owned(), 280_000, 1), ("b".to_owned(), 720_000, 1)]];
+        assert_eq!(shown(&zones, "a", Grouping::ByWeight), expected);
+    }
+
+    #[test]
+    fn an_address_comes_once() {
+        let all = backends(&[("a", 1), ("a", 1), ("b", 1)]);
+        let twice = [all[..1].to_vec(), all.clone(), [&all[2..], &all[2..]].concat()];
+        assert_eq!(distinct(twice.iter().map(Vec::as_slice)), [all[..1].to_vec(), all[1..].to_vec(), Vec::new()]);
+    }
+
+    #[test]
+    fn instances_of_one_weight_share_a_locality() {
+        let expected = [[(String::new(), 2, 2), (String::new(), 3, 1)]];
+        assert_eq!(shown(&[("", 1), ("", 3), ("", 1)], "", Grouping::ByWeight), expected);
+    }
+}

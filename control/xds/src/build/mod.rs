@@ -1,0 +1,88 @@
+//! Builds the resources of one called service from its compiled discovery chain and its instances. Pure: the same input has
+//! the same bytes.
+//!
+//! | Resource | Name | Contents |
+//! | --- | --- | --- |
+//! | listener | the service | a reference to the routes |
+//! | routes | the service | the router and the splitters of the chain |
+//! | cluster | `SERVICE/TARGET` | a resolver of the chain: timeouts, policy, limits |
+//! | endpoints | `SERVICE/TARGET` | the instances of the target, then those of its failover targets |
+
+mod cluster;
+mod endpoints;
+mod input;
+mod intentions;
+mod proxy;
+mod routes;
+
+pub(crate) use self::input::{Backend, ClientKind, Input, Resource};
+pub(crate) use self::proxy::{Certificates, Inbound, inbound, listener as upstream_listener, with_tls};
+use crate::message::{
+    ApiListener, Cluster, ConfigSource, EdsClusterConfig, Filter, HttpConnectionManager, Listener, Rds,
+    RouteConfiguration, Router, Typed, VirtualHost,
+};
+
+/// The resources of one called service.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub(crate) struct Resources {
+    pub(crate) listener: Option<Resource>,
+    pub(crate) routes: Option<Resource>,
+    pub(crate) clusters: Vec<Cluster>,
+    pub(crate) endpoints: Vec<Resource>,
+}
+
+/// Builds all resources.
+pub(crate) fn build(input: &Input<'_>) -> Resources {
+    let clusters = input.ends().map(|end| cluster::cluster(input, &end)).collect();
+    let endpoints = input.ends().map(|end| {
+        let assignment = endpoints::assignment(input, &end);
+        Resource::new(assignment.cluster_name.clone(), &assignment)
+    });
+    let routes = input.is_http().then(|| {
+        let host = VirtualHost {
+            name: input.service.to_owned(),
+            domains: vec!["*".to_owned()],
+            routes: routes::routes(input),
+        };
+        let routes = RouteConfiguration {
+            name: input.service.to_owned(),
+            virtual_hosts: vec![host],
+            validate_clusters: Some(false),
+        };
+        Resource::new(input.service, &routes)
+    });
+    Resources {
+        listener: input.client.is_grpc().then(|| api_listener(input.service, input.service)),
+        routes,
+        clusters,
+        endpoints: endpoints.collect(),
+    }
+}
+
+/// A cluster without rules, so that a client keeps the one that it has under this name.
+pub(crate) fn plain_cluster(name: &str) -> Cluster {
+    let source = EdsClusterConfig { eds_config: Some(ConfigSource::same_stream()), service_name: name.to_owned() };
+    Cluster {
+        name: name.to_owned(),
+        discovery_type: Some(Cluster::EDS),
+        eds_cluster_config: Some(source),
+        ..Cluster::default()
+    }
+}
+
+/// The listener that a gRPC client asks for by `name`: the service, perhaps with a port.
+pub(crate) fn api_listener(name: &str, service: &str) -> Resource {
+    let manager = HttpConnectionManager { http_filters: vec![router()], ..by_routes(service) };
+    let api_listener = ApiListener { api_listener: Some(manager.to_any()) };
+    Resource::new(name, &Listener { name: name.to_owned(), api_listener: Some(api_listener), ..Listener::default() })
+}
+
+/// A connection manager that takes the routes of a service from the same stream.
+fn by_routes(service: &str) -> HttpConnectionManager {
+    let rds = Rds { config_source: Some(ConfigSource::same_stream()), route_config_name: service.to_owned() };
+    HttpConnectionManager { stat_prefix: service.to_owned(), rds: Some(rds), ..HttpConnectionManager::default() }
+}
+
+fn router() -> Filter {
+    Filter::new("envoy.filters.http.router", &Router {})
+}

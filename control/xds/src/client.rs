@@ -1,0 +1,47 @@
+//! Who asks: the kind of client, its zone, its service and its token.
+
+use callboard_cluster::acl::Secret;
+use tonic::metadata::MetadataMap;
+
+use crate::build::ClientKind;
+use crate::message::Node;
+
+/// A client of xDS, from the first request of its stream.
+#[derive(Debug)]
+pub(crate) struct Client {
+    pub(crate) kind: ClientKind,
+    /// Its ID; for Envoy the ID of its registration.
+    pub(crate) id: String,
+    /// The node that a proxy is registered on, if it says so.
+    pub(crate) node_name: Option<String>,
+    /// Its own service, whose settings for calls apply.
+    pub(crate) service: String,
+    pub(crate) zone: String,
+    pub(crate) token: Option<Secret>,
+}
+
+impl Client {
+    /// The token is the field `token` of the node's metadata, or the header of Consul's clients.
+    pub(crate) fn of(node: Node, headers: &MetadataMap) -> Client {
+        let agent = node.user_agent_name;
+        let kind = if agent == "envoy" {
+            ClientKind::Envoy
+        } else if agent.starts_with("gRPC C-core") {
+            ClientKind::GrpcCore
+        } else {
+            ClientKind::Grpc
+        };
+        let mut metadata = node.metadata.unwrap_or_default().fields;
+        let mut text = |key: &str| metadata.remove(key)?.string_value.filter(|text| !text.is_empty());
+        let header = headers.get("x-consul-token").and_then(|token| token.to_str().ok());
+        let token = text("token").or_else(|| header.filter(|token| !token.is_empty()).map(str::to_owned));
+        Client {
+            kind,
+            id: node.id,
+            node_name: text("node_name"),
+            service: node.cluster,
+            zone: node.locality.unwrap_or_default().zone,
+            token: token.map(|token| Secret::new(&token)),
+        }
+    }
+}

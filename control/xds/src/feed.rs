@@ -1,0 +1,327 @@
+//! The resources of called services, built once for all clients that need the same.
+//!
+//! The first stream that wakes after a change builds the new resources from the present state of the registry; the others
+//! find them. All resources of a service come from one state, so routes never name clusters that are not there.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::net::{IpAddr, SocketAddr};
+use std::sync::{Arc, Weak};
+
+use callboard_cluster::Cluster;
+use callboard_node::catalog::grpc_rules::ignored_by_grpc;
+use callboard_node::catalog::service_entry;
+use callboard_node::connect::domain;
+use callboard_proto::api::discovery_chain::{Chain, ChainRequest, Target};
+use callboard_proto::api::health::ServiceEntry;
+use callboard_proto::config_entry::compile::Asked;
+use callboard_proto::config_entry::{ConfigEntry, EntryKind, UpstreamConfig};
+use callboard_proto::filter::Filter;
+use callboard_proto::text::Text;
+use callboard_proto::{CheckStatus, Index, Instance, InstanceId, Node, ServiceName};
+use callboard_registry::{CHAIN_KINDS, ChangedTopics, Registry, Topic};
+use parking_lot::Mutex;
+use prometheus_client::metrics::gauge::Gauge;
+use tracing::warn;
+
+use crate::build::{self, Backend, ClientKind, Input, Resource};
+use crate::ignored::{Held, IgnoredRules};
+use crate::message::Cluster as ClusterMessage;
+use crate::removal;
+
+/// The metadata key of an instance or a node for its zone.
+const ZONE: &str = "zone";
+
+/// The addresses of instances.
+type Addresses = HashSet<(IpAddr, u16)>;
+
+/// What distinguishes the resources of clients.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub(crate) struct FeedKey {
+    pub(crate) service: String,
+    pub(crate) client: ClientKind,
+    pub(crate) zone: String,
+    /// Limits and ejection, as JSON.
+    pub(crate) settings: String,
+}
+
+/// The feeds that have readers.
+pub(crate) struct Feeds {
+    feeds: Arc<Mutex<HashMap<FeedKey, Weak<Feed>>>>,
+    ignored: Arc<IgnoredRules>,
+}
+
+impl Feeds {
+    /// `ignored_rules` counts the rules that gRPC clients ignore.
+    pub(crate) fn new(ignored_rules: Gauge) -> Feeds {
+        Feeds { feeds: Arc::default(), ignored: IgnoredRules::counted_by(ignored_rules) }
+    }
+
+    pub(crate) fn get(&self, key: FeedKey) -> Arc<Feed> {
+        let mut feeds = self.feeds.lock();
+        if let Some(feed) = feeds.get(&key).and_then(Weak::upgrade) {
+            return feed;
+        }
+        let feed = Arc::new(Feed {
+            key: key.clone(),
+            feeds: Arc::downgrade(&self.feeds),
+            ignored: self.ignored.clone(),
+            built: Mutex::default(),
+            removals: Arc::default(),
+        });
+        feeds.insert(key, Arc::downgrade(&feed));
+        feed
+    }
+}
+
+/// The resources of one service for one kind of client.
+pub(crate) struct Feed {
+    key: FeedKey,
+    feeds: Weak<Mutex<HashMap<FeedKey, Weak<Feed>>>>,
+    ignored: Arc<IgnoredRules>,
+    built: Mutex<Option<Arc<Built>>>,
+    removals: Arc<Mutex<Removals>>,
+}
+
+impl Drop for Feed {
+    fn drop(&mut self) {
+        let Some(feeds) = self.feeds.upgrade() else { return };
+        let mut feeds = feeds.lock();
+        // A successor may already have taken the name.
+        if feeds.get(&self.key).is_some_and(|feed| feed.strong_count() == 0) {
+            feeds.remove(&self.key);
+        }
+    }
+}
+
+/// The state of the registry that resources were built from.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Age {
+    restore_generation: u64,
+    rules: Index,
+    /// The newest change of an instance of any target.
+    instances: Index,
+    /// How many withheld updates are to be passed on.
+    confirmed: usize,
+}
+
+/// The resources in one state of the registry.
+pub(crate) struct Built {
+    age: Age,
+    pub(crate) chain: Chain,
+    pub(crate) listener: Option<Arc<Resource>>,
+    pub(crate) routes: Option<Arc<Resource>>,
+    /// As messages, because each proxy adds its certificates.
+    pub(crate) clusters: Vec<ClusterMessage>,
+    /// The same, encoded.
+    pub(crate) encoded: Vec<Arc<Resource>>,
+    pub(crate) endpoints: Vec<Arc<Resource>>,
+    /// Whether any instance of a target is registered.
+    pub(crate) is_known: bool,
+    backends: BTreeMap<String, Vec<Backend>>,
+    _ignored: Held,
+}
+
+impl Built {
+    /// The topics that can change the resources.
+    pub(crate) fn topics(&self) -> impl Iterator<Item = Topic> {
+        let services = self.chain.targets.values().filter_map(|target| ServiceName::parse(&target.service).ok());
+        let rules = CHAIN_KINDS.into_iter().map(Topic::Config).chain([Topic::CaRoots]);
+        rules.chain(services.map(|name| Topic::Service(name.folded())).collect::<Vec<_>>())
+    }
+}
+
+/// What a feed is built from.
+pub(crate) struct Source<'a> {
+    pub(crate) cluster: &'a Cluster,
+    pub(crate) datacenter: &'a Text,
+}
+
+impl Feed {
+    /// The resources in the present state. `None` if the config entries contradict each other, which writes prevent.
+    pub(crate) fn read(&self, source: &Source<'_>) -> Option<Arc<Built>> {
+        let mut built = self.built.lock();
+        // Read within the lock, so that the states follow one another.
+        let registry = source.cluster.registry();
+        if let Some(built) = built.as_ref().filter(|built| built.age == self.age(&registry, &built.chain)) {
+            return Some(built.clone());
+        }
+        match self.build(source, &registry, built.as_deref()) {
+            Ok(new) => *built = Some(Arc::new(new)),
+            Err(error) => warn!(service = self.key.service, error, "the rules of a service cannot be sent over xDS"),
+        }
+        built.clone()
+    }
+
+    fn age(&self, registry: &Registry, chain: &Chain) -> Age {
+        let services = chain.targets.values().filter_map(|target| ServiceName::parse(&target.service).ok());
+        let of_service = |name: ServiceName| match self.key.client {
+            ClientKind::Envoy => registry.mesh_index(&name),
+            _ => registry.service_index(&name),
+        };
+        Age {
+            restore_generation: registry.restore_generation(),
+            rules: CHAIN_KINDS.into_iter().map(|kind| registry.config_index(kind)).fold(registry.ca_index(), Ord::max),
+            instances: services.map(of_service).max().unwrap_or_default(),
+            confirmed: self.removals.lock().confirmed.len(),
+        }
+    }
+
+    fn build(&self, source: &Source<'_>, registry: &Arc<Registry>, before: Option<&Built>) -> Result<Built, String> {
+        let trust_domain = domain(registry.trust_domain());
+        let (service, request) = (self.key.service.as_str(), &ChainRequest::default());
+        let asked = Asked { service, datacenter: source.datacenter, trust_domain: &trust_domain, request };
+        let chain = registry.chain(asked).map_err(|error| error.to_string())?;
+        let ignored = match self.key.client {
+            ClientKind::Envoy => Vec::new(),
+            _ => ignored_by_grpc(&chain),
+        };
+        let settings: UpstreamConfig = serde_json::from_str(&self.key.settings).map_err(|error| error.to_string())?;
+        let mut backends = BTreeMap::new();
+        let mut is_known = false;
+        for target in chain.targets.values().filter(|target| target.datacenter == **source.datacenter) {
+            let (mut now, listed) = self.backends(registry, target, source.datacenter)?;
+            is_known |= !listed.is_empty();
+            if let Some(old) = before.and_then(|before| before.backends.get(&target.id)) {
+                now.extend(self.kept(source.cluster, target, old, &now, &listed));
+            }
+            backends.insert(target.id.clone(), now);
+        }
+        let input = Input {
+            service,
+            chain: &chain,
+            settings: &settings,
+            client: self.key.client,
+            zone: &self.key.zone,
+            backends: &backends,
+        };
+        let resources = build::build(&input);
+        let encode = |cluster: &ClusterMessage| Arc::new(Resource::new(cluster.name.clone(), cluster));
+        Ok(Built {
+            age: self.age(registry, &chain),
+            listener: resources.listener.map(Arc::new),
+            routes: resources.routes.map(Arc::new),
+            encoded: resources.clusters.iter().map(encode).collect(),
+            clusters: resources.clusters,
+            endpoints: resources.endpoints.into_iter().map(Arc::new).collect(),
+            is_known,
+            chain,
+            backends,
+            _ignored: self.ignored.hold(service, ignored),
+        })
+    }
+
+    /// The callable instances of a target, and the addresses of all registered ones.
+    fn backends(
+        &self,
+        registry: &Arc<Registry>,
+        target: &Target,
+        datacenter: &Text,
+    ) -> Result<(Vec<Backend>, Addresses), String> {
+        let name = ServiceName::parse(&target.service).map_err(|error| error.to_string())?;
+        let filter = Filter::<ServiceEntry>::parse(&target.subset.filter).map_err(|error| error.to_string())?;
+        let rows: Vec<(&Arc<Node>, &Arc<Instance>)> = match self.key.client {
+            ClientKind::Envoy => registry.mesh_service(&name).collect(),
+            _ => registry.service(&name).collect(),
+        };
+        let (mut callable, mut listed) = (Vec::new(), Addresses::new());
+        for (node, instance) in rows {
+            // Both clients need an IP address.
+            let address = if instance.address.is_empty() { &node.address } else { &instance.address };
+            let Ok(address) = address.parse::<IpAddr>() else { continue };
+            listed.insert((address, instance.port));
+            let weight = weight(registry, node, instance, target.subset.only_passing);
+            let is_meant =
+                target.subset.filter.is_empty() || filter.matches(&service_entry(registry, node, instance, datacenter));
+            if weight > 0 && instance.port > 0 && is_meant {
+                let zone = instance.meta.get(ZONE).or_else(|| node.meta.get(ZONE)).cloned().unwrap_or_default();
+                callable.push(Backend { address, port: instance.port, weight, zone });
+            }
+        }
+        Ok((callable, listed))
+    }
+
+    /// The removed instances of a target that clients keep, because nearly all disappeared at once.
+    fn kept(
+        &self,
+        cluster: &Cluster,
+        target: &Target,
+        before: &[Backend],
+        now: &[Backend],
+        listed: &Addresses,
+    ) -> Vec<Backend> {
+        let missing = removal::missing(before, listed);
+        let mut removals = self.removals.lock();
+        if removals.confirmed.remove(&target.id) || missing.is_empty() {
+            return Vec::new();
+        }
+        if removals.checked.contains(&target.id) {
+            return missing;
+        }
+        if !removal::is_suspicious(before, now, missing.len()) {
+            return Vec::new();
+        }
+        removals.checked.insert(target.id.clone());
+        let (service, instances) = (target.service.as_str(), missing.len());
+        warn!(
+            service,
+            instances, "nearly all instances disappeared at once; clients keep them while they accept connections"
+        );
+        let (removals, hub, id) = (self.removals.clone(), cluster.hub().clone(), target.id.clone());
+        let topic = ServiceName::parse(service).map_or(Topic::Services, |name| Topic::Service(name.folded()));
+        let addresses = missing.iter().map(|backend| SocketAddr::new(backend.address, backend.port)).collect();
+        tokio::spawn(async move {
+            removal::gone(addresses).await;
+            let mut removals = removals.lock();
+            removals.checked.remove(&id);
+            removals.confirmed.insert(id);
+            drop(removals);
+            let mut changed = ChangedTopics::default();
+            changed.add(topic);
+            hub.publish(&changed);
+        });
+        missing
+    }
+}
+
+/// Removals of nearly all instances, by target.
+#[derive(Default)]
+struct Removals {
+    /// Clients keep the instances while these are checked.
+    checked: HashSet<String>,
+    /// To be passed on.
+    confirmed: HashSet<String>,
+}
+
+/// The weight of an instance; 0 if it must not be called.
+fn weight(registry: &Registry, node: &Node, instance: &Instance, only_passing: bool) -> u32 {
+    let checks = registry.checks_of(&node.name, &InstanceId::none());
+    let checks = checks.chain(registry.checks_of(&node.name, &instance.id));
+    match checks.map(|check| check.status).max().unwrap_or(CheckStatus::Passing) {
+        CheckStatus::Passing => instance.weights.passing.into(),
+        CheckStatus::Warning if !only_passing => instance.weights.warning.into(),
+        CheckStatus::Warning | CheckStatus::Critical => 0,
+    }
+}
+
+/// What a service's entries say about calls from one service to another: the caller's settings, or the defaults of the
+/// called service if the caller has none.
+pub(crate) fn settings(registry: &Registry, caller: &str, service: &str) -> UpstreamConfig {
+    let of = |name: &str| match registry.config(EntryKind::ServiceDefaults, name).map(|row| &*row.entry) {
+        Some(ConfigEntry::Defaults(defaults)) => defaults.upstream_config.as_ref(),
+        _ => None,
+    };
+    let Some(own) = of(caller).filter(|_| !caller.is_empty()) else {
+        return of(service).and_then(|called| called.defaults.clone()).unwrap_or_default();
+    };
+    let common = own.defaults.clone().unwrap_or_default();
+    let Some(special) = own.overrides.iter().find(|one| one.name.eq_ignore_ascii_case(service)) else { return common };
+    UpstreamConfig {
+        connect_timeout_ms: match special.connect_timeout_ms {
+            0 => common.connect_timeout_ms,
+            time => time,
+        },
+        limits: special.limits.clone().or(common.limits),
+        passive_health_check: special.passive_health_check.clone().or(common.passive_health_check),
+        ..UpstreamConfig::default()
+    }
+}

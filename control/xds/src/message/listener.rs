@@ -1,0 +1,123 @@
+//! `envoy.config.listener.v3` and the filters of a listener.
+
+use prost::Message;
+
+use super::{Address, Any, ConfigSource, RouteConfiguration, Span, TransportSocket, Typed};
+
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Listener {
+    #[prost(string, tag = "1")]
+    pub(crate) name: String,
+    #[prost(message, optional, tag = "2")]
+    pub(crate) address: Option<Address>,
+    #[prost(message, repeated, tag = "3")]
+    pub(crate) filter_chains: Vec<FilterChain>,
+    #[prost(int32, tag = "16")]
+    pub(crate) traffic_direction: i32,
+    #[prost(message, optional, tag = "19")]
+    pub(crate) api_listener: Option<ApiListener>,
+}
+
+impl Listener {
+    pub(crate) const INBOUND: i32 = 1;
+    pub(crate) const OUTBOUND: i32 = 2;
+}
+
+/// A listener without a socket, for gRPC clients.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct ApiListener {
+    #[prost(message, optional, tag = "1")]
+    pub(crate) api_listener: Option<Any>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct FilterChain {
+    #[prost(message, repeated, tag = "3")]
+    pub(crate) filters: Vec<Filter>,
+    #[prost(message, optional, tag = "6")]
+    pub(crate) transport_socket: Option<TransportSocket>,
+}
+
+/// A filter of a listener or of HTTP requests.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Filter {
+    #[prost(string, tag = "1")]
+    pub(crate) name: String,
+    #[prost(message, optional, tag = "4")]
+    pub(crate) typed_config: Option<Any>,
+}
+
+impl Filter {
+    pub(crate) fn new(name: &str, config: &impl Typed) -> Filter {
+        Filter { name: name.to_owned(), typed_config: Some(config.to_any()) }
+    }
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct HttpConnectionManager {
+    #[prost(string, tag = "2")]
+    pub(crate) stat_prefix: String,
+    #[prost(message, optional, tag = "3")]
+    pub(crate) rds: Option<Rds>,
+    #[prost(message, optional, tag = "4")]
+    pub(crate) route_config: Option<RouteConfiguration>,
+    #[prost(message, repeated, tag = "5")]
+    pub(crate) http_filters: Vec<Filter>,
+    #[prost(int32, tag = "16")]
+    pub(crate) forward_client_cert_details: i32,
+    #[prost(message, optional, tag = "17")]
+    pub(crate) set_current_client_cert_details: Option<ClientCertDetails>,
+    #[prost(message, repeated, tag = "23")]
+    pub(crate) upgrade_configs: Vec<UpgradeConfig>,
+    #[prost(message, optional, tag = "24")]
+    pub(crate) stream_idle_timeout: Option<Span>,
+}
+
+impl HttpConnectionManager {
+    /// Replaces the caller's `x-forwarded-client-cert`.
+    pub(crate) const SANITIZE_SET: i32 = 3;
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Rds {
+    #[prost(message, optional, tag = "1")]
+    pub(crate) config_source: Option<ConfigSource>,
+    #[prost(string, tag = "2")]
+    pub(crate) route_config_name: String,
+}
+
+/// The parts of a caller's certificate that the application gets.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct ClientCertDetails {
+    #[prost(message, optional, tag = "1")]
+    pub(crate) subject: Option<bool>,
+    #[prost(bool, tag = "4")]
+    pub(crate) dns: bool,
+    #[prost(bool, tag = "5")]
+    pub(crate) uri: bool,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct UpgradeConfig {
+    #[prost(string, tag = "1")]
+    pub(crate) upgrade_type: String,
+}
+
+/// The last filter of HTTP requests.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Router {}
+
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct TcpProxy {
+    #[prost(string, tag = "1")]
+    pub(crate) stat_prefix: String,
+    #[prost(string, optional, tag = "2")]
+    pub(crate) cluster: Option<String>,
+}
+
+super::typed! {
+    Listener = "config.listener.v3.Listener",
+    HttpConnectionManager = "extensions.filters.network.http_connection_manager.v3.HttpConnectionManager",
+    Router = "extensions.filters.http.router.v3.Router",
+    TcpProxy = "extensions.filters.network.tcp_proxy.v3.TcpProxy",
+}

@@ -1,0 +1,125 @@
+//! What a gRPC client should have: the resources of the services that it names.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use callboard_cluster::watch::Subscription;
+use callboard_proto::ServiceName;
+use callboard_proto::acl::{Level, Resource as AclResource};
+use callboard_registry::Topic;
+use tonic::{Code, Status};
+
+use crate::Xds;
+use crate::build::api_listener;
+use crate::client::Client;
+use crate::feed::{Built, Feed, FeedKey, Source, settings};
+use crate::message::{ResourceError, ResourceName, RpcStatus};
+use crate::view::{Kind, Names, View, Wanted};
+
+/// Builds the view of a gRPC client. Every service name is answered, also one that nobody has registered yet.
+///
+/// # Errors
+/// Names the missing permission if the client may see none of its services.
+pub(crate) fn view(xds: &Xds, client: &Client, names: &dyn Names) -> Result<View, Status> {
+    // A listener's name may have a port, which is that of the URL in the application.
+    let mut services: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
+    for name in names.of(Kind::Listener) {
+        services.entry(without_port(name)).or_default().insert(name);
+    }
+    for kind in [Kind::Cluster, Kind::Endpoints] {
+        let of_target = |name: &'_ str| name.rsplit_once('/').map(|(service, _)| service.len());
+        for name in names.of(kind) {
+            if let Some(length) = of_target(name) {
+                services.entry(&name[..length]).or_default();
+            }
+        }
+    }
+    for name in names.of(Kind::Routes) {
+        services.entry(name).or_default();
+    }
+    let registry = xds.cluster.registry();
+    let access = xds.acl.access(&registry, client.token.as_ref()).map_err(|error| denied(error.to_string()))?;
+    let (mut errors, mut feeds) = (Vec::new(), Vec::new());
+    services.retain(|service, listeners| {
+        let refusal = match ServiceName::parse(service) {
+            Err(error) => Some((Code::InvalidArgument, format!("invalid service name: {error}"))),
+            Ok(_) => {
+                let permitted = access.permit(AclResource::Service, service, Level::Read);
+                permitted.err().map(|denial| (Code::PermissionDenied, denial.to_string()))
+            }
+        };
+        let Some((code, message)) = refusal else { return true };
+        errors.extend(listeners.iter().map(|name| ResourceError {
+            resource_name: Some(ResourceName { name: (*name).to_owned() }),
+            error_detail: Some(RpcStatus { code: code as i32, message: message.clone() }),
+        }));
+        false
+    });
+    if services.is_empty()
+        && let Some(error) = errors.first().and_then(|error| error.error_detail.as_ref())
+    {
+        return Err(Status::new(Code::from_i32(error.code), error.message.clone()));
+    }
+    for service in services.keys() {
+        let settings = settings(&registry, &client.service, service);
+        feeds.push(xds.feeds.get(FeedKey {
+            service: (*service).to_owned(),
+            client: client.kind,
+            zone: client.zone.clone(),
+            settings: serde_json::to_string(&settings).map_err(|error| Status::internal(error.to_string()))?,
+        }));
+    }
+    let (built, subscription) = read(xds, &feeds, Topic::PERMISSIONS);
+    let mut wanted = Wanted::default();
+    for (built, (service, listeners)) in built.iter().zip(&services) {
+        let Some(built) = built else { continue };
+        for listener in listeners {
+            match &built.listener {
+                Some(shared) if shared.name == *listener => wanted.add(Kind::Listener, shared.clone()),
+                _ => wanted.add(Kind::Listener, Arc::new(api_listener(listener, service))),
+            }
+        }
+        built.encoded.iter().for_each(|cluster| wanted.add(Kind::Cluster, cluster.clone()));
+        // The registry knows no instance of a service that the client calls: it keeps what it has.
+        if built.is_known || !names.has_endpoints() {
+            built.routes.iter().for_each(|routes| wanted.add(Kind::Routes, routes.clone()));
+            built.endpoints.iter().for_each(|endpoints| wanted.add(Kind::Endpoints, endpoints.clone()));
+        }
+    }
+    Ok(View { wanted, errors, feeds, subscription })
+}
+
+/// Reads feeds, and subscribes to what can change them. A feed whose rules cannot be sent has `None` in its place.
+pub(crate) fn read(
+    xds: &Xds,
+    feeds: &[Arc<Feed>],
+    more: impl IntoIterator<Item = Topic>,
+) -> (Vec<Option<Arc<Built>>>, Subscription) {
+    let source = Source { cluster: &xds.cluster, datacenter: &xds.identity.datacenter };
+    let read = || feeds.iter().map(|feed| feed.read(&source)).collect::<Vec<_>>();
+    let topics_of =
+        |built: &[Option<Arc<Built>>]| built.iter().flatten().flat_map(|built| built.topics()).collect::<Vec<_>>();
+    let mut topics: BTreeSet<Topic> = more.into_iter().collect();
+    loop {
+        let before = topics.len();
+        topics.extend(topics_of(&read()));
+        let subscription = xds.cluster.hub().subscribe(&topics.iter().cloned().collect::<Vec<_>>());
+        // A change since the first reading may have led to other services.
+        let built = read();
+        if topics_of(&built).iter().all(|topic| topics.contains(topic)) || before == topics.len() {
+            return (built, subscription);
+        }
+    }
+}
+
+fn denied(reason: String) -> Status {
+    Status::permission_denied(reason)
+}
+
+/// `payments:50051` in an address is the service `payments`.
+fn without_port(name: &str) -> &str {
+    match name.rsplit_once(':') {
+        Some((service, port)) if !port.is_empty() && port.bytes().all(|byte| byte.is_ascii_digit()) => service,
+        _ => name,
+    }
+}

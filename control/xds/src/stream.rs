@@ -1,0 +1,363 @@
+//! One stream of a client: what it wants, what it has, and what is due.
+//!
+//! A response waits until those before it are acknowledged, so a slow client costs little and gets changes together. The order is
+//! the one in which nothing is used before it is there:
+//!
+//! | Client | Order | A cluster that no route names any longer |
+//! | --- | --- | --- |
+//! | gRPC | listeners, routes, clusters, endpoints: it asks for what the earlier ones name | stays until the client stops asking |
+//! | Envoy | clusters, endpoints, listeners, routes | stays for some seconds after the routes |
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use callboard_cluster::watch::Subscription;
+use callboard_node::telemetry::GaugeGuard;
+use futures_util::Stream;
+use tokio::time::Instant;
+use tonic::{Status, Streaming};
+use tracing::{debug, warn};
+
+use crate::build::{ClientKind, Resource, plain_cluster};
+use crate::client::Client;
+use crate::feed::Feed;
+use crate::message::{DiscoveryRequest, DiscoveryResponse, ResourceError};
+use crate::view::{ByName, Kind, Names, Wanted};
+use crate::{Xds, services};
+
+/// Changes within this time arrive together, because one of a node concerns many services.
+const GATHER: Duration = Duration::from_millis(50);
+/// The most names that a client may ask for, of all types together.
+const NAMES_MAX: usize = 8192;
+/// How long Envoy keeps a cluster after the routes that named it. Requests that already chose it still find it.
+const RETIRE: Duration = Duration::from_secs(5);
+/// How often the certificates of a proxy are looked at; they are replaced long before they expire.
+const CERTIFICATES: Duration = Duration::from_secs(30);
+/// How long a client that knows another registry's endpoints keeps them after the start of this node. Instances register
+/// again within that time.
+const STARTING: Duration = Duration::from_secs(30);
+
+/// The responses of a stream.
+pub(crate) type Responses = Pin<Box<dyn Stream<Item = Result<DiscoveryResponse, Status>> + Send>>;
+
+/// What a client asked for and has, of one type.
+#[derive(Default)]
+struct Interest {
+    is_asked: bool,
+    /// Whether it wants all resources.
+    everything: bool,
+    names: BTreeSet<String>,
+    has: ByName,
+    nonce: u64,
+    awaits_answer: bool,
+    /// The version that it brought from an earlier stream.
+    brought: String,
+}
+
+/// The interests of a client by type.
+type Interests = [Interest; 4];
+
+impl Names for Interests {
+    fn of(&self, kind: Kind) -> Box<dyn Iterator<Item = &str> + '_> {
+        Box::new(self[kind as usize].names.iter().map(String::as_str))
+    }
+
+    fn has_endpoints(&self) -> bool {
+        !self[Kind::Endpoints as usize].brought.is_empty()
+    }
+}
+
+/// The stream of one client.
+pub(crate) struct ClientStream {
+    xds: Arc<Xds>,
+    client: Option<Client>,
+    headers: tonic::metadata::MetadataMap,
+    requests: Streaming<DiscoveryRequest>,
+    interests: Interests,
+    wanted: Wanted,
+    /// Why names are not answered.
+    errors: Vec<ResourceError>,
+    /// Held, so that the feeds stay.
+    feeds: Vec<Arc<Feed>>,
+    /// Clusters that no route names any longer, with their endpoints, and when they go.
+    retiring: BTreeMap<String, Retiring>,
+    subscription: Option<Subscription>,
+    _open: GaugeGuard,
+}
+
+struct Retiring {
+    cluster: Arc<Resource>,
+    endpoints: Option<Arc<Resource>>,
+    until: Option<Instant>,
+}
+
+/// Starts a stream.
+pub(crate) fn open(
+    xds: Arc<Xds>,
+    headers: tonic::metadata::MetadataMap,
+    requests: Streaming<DiscoveryRequest>,
+) -> Responses {
+    let stream = ClientStream {
+        client: None,
+        headers,
+        requests,
+        interests: Default::default(),
+        wanted: Wanted::default(),
+        errors: Vec::new(),
+        feeds: Vec::new(),
+        retiring: BTreeMap::new(),
+        subscription: None,
+        _open: xds.telemetry.xds_stream(),
+        xds,
+    };
+    let responses = futures_util::stream::unfold(Some(stream), |stream| async move {
+        let mut stream = stream?;
+        match stream.next().await {
+            Ok(response) => Some((Ok(response?), Some(stream))),
+            Err(status) => Some((Err(status), None)),
+        }
+    });
+    Box::pin(responses)
+}
+
+impl ClientStream {
+    /// Waits for the next response; `None` when the client or this node ends the stream.
+    async fn next(&mut self) -> Result<Option<DiscoveryResponse>, Status> {
+        let stop = self.xds.stop.clone();
+        loop {
+            let held_until = self.knows_more().then(|| self.xds.started + STARTING);
+            if held_until.is_none()
+                && let Some(response) = self.due()
+            {
+                self.xds.telemetry.xds().responses.inc();
+                return Ok(Some(response));
+            }
+            let tick = held_until.unwrap_or_else(|| self.next_tick());
+            tokio::select! {
+                request = self.requests.message() => match request {
+                    Ok(Some(request)) => self.take(request).await?,
+                    Ok(None) => return Ok(None),
+                    Err(status) => {
+                        debug!(error = &status as &dyn std::error::Error, "an xDS client ended its stream");
+                        return Ok(None);
+                    }
+                },
+                () = changed(&mut self.subscription) => {
+                    tokio::time::sleep(GATHER).await;
+                    self.refresh().await?;
+                }
+                () = tokio::time::sleep_until(tick) => self.refresh().await?,
+                () = stop.cancelled() => return Ok(None),
+            }
+        }
+    }
+
+    /// When the resources have to be looked at again without a change.
+    fn next_tick(&self) -> Instant {
+        let far = match self.client.as_ref().map(|client| client.kind) {
+            Some(ClientKind::Envoy) => CERTIFICATES,
+            _ => STARTING,
+        };
+        self.retiring.values().filter_map(|one| one.until).min().unwrap_or_else(|| Instant::now() + far)
+    }
+
+    async fn take(&mut self, request: DiscoveryRequest) -> Result<(), Status> {
+        let is_first = self.client.is_none();
+        if is_first {
+            let client = Client::of(request.node.unwrap_or_default(), &self.headers);
+            debug!(client = client.id, kind = ?client.kind, "an xDS client connected");
+            self.client = Some(client);
+            self.until_ready().await?;
+        }
+        let Some(kind) = Kind::ALL.into_iter().find(|kind| kind.url() == request.type_url) else {
+            debug!(kind = request.type_url, "an xDS client asked for a type of resource that is not served");
+            return Ok(());
+        };
+        let interest = &mut self.interests[kind as usize];
+        if interest.is_asked && request.response_nonce != interest.nonce.to_string() && interest.nonce > 0 {
+            // It was sent before the last response arrived.
+            return Ok(());
+        }
+        interest.awaits_answer = false;
+        if let Some(error) = request.error_detail {
+            self.xds.telemetry.xds().refused.inc();
+            let client = self.client.as_ref().map(|client| client.id.as_str()).unwrap_or_default();
+            warn!(client, kind = request.type_url, reason = error.message, "an xDS client refused resources");
+        }
+        let names: BTreeSet<String> = request.resource_names.into_iter().collect();
+        if !interest.is_asked {
+            interest.is_asked = true;
+            interest.everything = kind.is_complete() && names.is_empty();
+            interest.brought = request.version_info;
+        }
+        interest.everything |= names.contains("*");
+        let is_new = names != interest.names || is_first;
+        interest.has.retain(|name, _| interest.everything || names.contains(name));
+        interest.names = names;
+        if self.interests.iter().map(|interest| interest.names.len()).sum::<usize>() > NAMES_MAX {
+            return Err(Status::resource_exhausted(format!("one client may ask for at most {NAMES_MAX} resources")));
+        }
+        if is_new { self.refresh().await } else { Ok(()) }
+    }
+
+    /// Waits until this node has applied its log and knows a leader, so that no client gets an earlier state. Versions
+    /// contain the id of the cluster: without it, the next server would take them for those of another registry.
+    async fn until_ready(&self) -> Result<(), Status> {
+        use callboard_proto::api::query::Consistency;
+        self.xds.cluster.query(Consistency::Leader).await.map_err(|error| Status::unavailable(error.to_string()))?;
+        self.xds.cluster.wait_for_id().await;
+        Ok(())
+    }
+
+    /// Computes what the client should have in the present state.
+    async fn refresh(&mut self) -> Result<(), Status> {
+        let Some(client) = &self.client else { return Ok(()) };
+        let view = match client.kind {
+            ClientKind::Envoy => crate::proxy::view(&self.xds, client).await?,
+            _ => services::view(&self.xds, client, &self.interests)?,
+        };
+        self.subscription = Some(view.subscription);
+        self.feeds = view.feeds;
+        self.errors = view.errors;
+        let before = std::mem::replace(&mut self.wanted, view.wanted);
+        if client.kind == ClientKind::Envoy {
+            self.retire(&before);
+        }
+        Ok(())
+    }
+
+    /// Keeps the clusters that were removed, until Envoy has the new routes and some seconds have passed.
+    fn retire(&mut self, before: &Wanted) {
+        let [clusters, endpoints, ..] = &before.0;
+        let now = &self.wanted.0[Kind::Cluster as usize];
+        for (name, cluster) in clusters.iter().filter(|(name, _)| !now.contains_key(*name)) {
+            let endpoints = endpoints.get(name).cloned();
+            self.retiring.entry(name.clone()).or_insert(Retiring { cluster: cluster.clone(), endpoints, until: None });
+        }
+        let over = Instant::now();
+        self.retiring.retain(|name, one| !now.contains_key(name) && one.until.is_none_or(|until| until > over));
+    }
+
+    /// The next response, if one is due.
+    fn due(&mut self) -> Option<DiscoveryResponse> {
+        let client = self.client.as_ref()?;
+        let is_envoy = client.kind == ClientKind::Envoy;
+        let order = match is_envoy {
+            true => Kind::ALL,
+            false => [Kind::Listener, Kind::Routes, Kind::Cluster, Kind::Endpoints],
+        };
+        for kind in order {
+            if self.interests[kind as usize].awaits_answer {
+                // Envoy acknowledges a changed cluster only when it has its endpoints.
+                let is_warming =
+                    is_envoy && kind == Kind::Cluster && !self.interests[Kind::Endpoints as usize].awaits_answer;
+                return if is_warming { self.response(Kind::Endpoints) } else { None };
+            }
+            if is_envoy && kind == Kind::Listener && !self.has_endpoints() {
+                return None;
+            }
+            if let Some(response) = self.response(kind) {
+                return Some(response);
+            }
+        }
+        // Envoy has everything: what was replaced can go.
+        let until = Some(Instant::now() + RETIRE);
+        self.retiring.values_mut().filter(|one| one.until.is_none()).for_each(|one| one.until = until);
+        None
+    }
+
+    /// Whether the client has resources of another registry, while instances register again at this one after its start.
+    fn knows_more(&self) -> bool {
+        let registry = self.xds.cluster.id();
+        let is_other =
+            |brought: &str| !brought.is_empty() && brought.split_once('.').is_none_or(|(id, _)| id != registry);
+        self.xds.started.elapsed() < STARTING && self.interests.iter().any(|interest| is_other(&interest.brought))
+    }
+
+    /// Whether Envoy has the endpoints of every cluster, so that routes may name it.
+    fn has_endpoints(&self) -> bool {
+        let [clusters, endpoints, ..] = &self.interests;
+        let expected = &self.wanted.0[Kind::Endpoints as usize];
+        clusters.has.keys().filter(|name| expected.contains_key(*name)).all(|name| endpoints.has.contains_key(name))
+    }
+
+    /// The resources of a type that the client should have now.
+    fn due_of(&self, kind: Kind) -> ByName {
+        let (interest, wanted) = (&self.interests[kind as usize], &self.wanted.0[kind as usize]);
+        let retired = |name: &String| {
+            let one = self.retiring.get(name)?;
+            match kind {
+                Kind::Cluster => Some(&one.cluster),
+                Kind::Endpoints => one.endpoints.as_ref(),
+                Kind::Listener | Kind::Routes => None,
+            }
+        };
+        // A cluster from an earlier stream that no rule names any longer. The client calls it until it has the new routes, and
+        // a response without the cluster would end these calls.
+        let brought = |name: &String| {
+            let is_brought = kind == Kind::Cluster && !interest.everything && !interest.brought.is_empty();
+            is_brought.then(|| Arc::new(Resource::new(name.clone(), &plain_cluster(name))))
+        };
+        let names: BTreeSet<&String> = match interest.everything {
+            true if kind == Kind::Cluster => wanted.keys().chain(self.retiring.keys()).collect(),
+            true => wanted.keys().collect(),
+            false => interest.names.iter().collect(),
+        };
+        let found = names.into_iter().filter_map(|name| {
+            // A client that still asks for a resource keeps the last one.
+            let resource = wanted.get(name).or_else(|| retired(name)).or_else(|| interest.has.get(name));
+            Some((name.clone(), resource.cloned().or_else(|| brought(name))?))
+        });
+        found.collect()
+    }
+
+    fn response(&mut self, kind: Kind) -> Option<DiscoveryResponse> {
+        if !self.interests[kind as usize].is_asked {
+            return None;
+        }
+        let due = self.due_of(kind);
+        let registry = self.xds.cluster.id();
+        let interest = &mut self.interests[kind as usize];
+        let changed: Vec<&Arc<Resource>> = due
+            .values()
+            .filter(|new| interest.has.get(&new.name).is_none_or(|old| old.version != new.version))
+            .collect();
+        let is_first = interest.nonce == 0;
+        let is_due = match kind.is_complete() {
+            true => is_first || !changed.is_empty() || due.len() != interest.has.len(),
+            false => !changed.is_empty(),
+        };
+        if !is_due {
+            interest.has = due;
+            return None;
+        }
+        let renewed: Vec<String> = changed.iter().map(|resource| resource.name.clone()).collect();
+        let resources = if kind.is_complete() { due.values().collect() } else { changed };
+        let version = due.values().fold(0_u64, |sum, one| sum.rotate_left(7) ^ one.version);
+        interest.nonce += 1;
+        interest.awaits_answer = true;
+        let response = DiscoveryResponse {
+            version_info: format!("{registry}.{version:016x}"),
+            resources: resources.into_iter().map(|resource| resource.body.clone()).collect(),
+            type_url: kind.url().to_owned(),
+            nonce: interest.nonce.to_string(),
+            resource_errors: if kind == Kind::Listener { self.errors.clone() } else { Vec::new() },
+        };
+        interest.has = due;
+        if kind == Kind::Cluster {
+            // Envoy waits for the endpoints of a cluster that changed, even if it had them.
+            let endpoints = &mut self.interests[Kind::Endpoints as usize];
+            renewed.iter().for_each(|name| drop(endpoints.has.remove(name)));
+        }
+        Some(response)
+    }
+}
+
+async fn changed(subscription: &mut Option<Subscription>) {
+    match subscription {
+        Some(subscription) => subscription.changed().await,
+        None => std::future::pending().await,
+    }
+}

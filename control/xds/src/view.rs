@@ -1,0 +1,68 @@
+//! What a client should have, by type of resource, and what it asks for.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use callboard_cluster::watch::Subscription;
+
+use crate::build::Resource;
+use crate::feed::Feed;
+use crate::message::{Cluster, ClusterLoadAssignment, Listener, ResourceError, RouteConfiguration, Typed as _};
+
+/// A type of resource.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Kind {
+    Cluster,
+    Endpoints,
+    Listener,
+    Routes,
+}
+
+impl Kind {
+    pub(crate) const ALL: [Kind; 4] = [Kind::Cluster, Kind::Endpoints, Kind::Listener, Kind::Routes];
+
+    pub(crate) fn url(self) -> &'static str {
+        match self {
+            Kind::Cluster => Cluster::URL,
+            Kind::Endpoints => ClusterLoadAssignment::URL,
+            Kind::Listener => Listener::URL,
+            Kind::Routes => RouteConfiguration::URL,
+        }
+    }
+
+    /// Whether a response has all resources, so that a missing one does not exist.
+    pub(crate) fn is_complete(self) -> bool {
+        matches!(self, Kind::Cluster | Kind::Listener)
+    }
+}
+
+/// Resources of one type by name.
+pub(crate) type ByName = BTreeMap<String, Arc<Resource>>;
+
+/// The resources that a client should have, by type.
+#[derive(Default)]
+pub(crate) struct Wanted(pub(super) [ByName; 4]);
+
+impl Wanted {
+    pub(crate) fn add(&mut self, kind: Kind, resource: Arc<Resource>) {
+        self.0[kind as usize].insert(resource.name.clone(), resource);
+    }
+}
+
+/// What a client should have in one state of the registry.
+pub(crate) struct View {
+    pub(crate) wanted: Wanted,
+    /// Why names are not answered.
+    pub(crate) errors: Vec<ResourceError>,
+    pub(crate) feeds: Vec<Arc<Feed>>,
+    /// Wakes when the view may have changed.
+    pub(crate) subscription: Subscription,
+}
+
+/// The names that a client asks for, by type.
+pub(crate) trait Names {
+    /// The names of one type.
+    fn of(&self, kind: Kind) -> Box<dyn Iterator<Item = &str> + '_>;
+    /// Whether the client has endpoints from an earlier stream.
+    fn has_endpoints(&self) -> bool;
+}

@@ -1,0 +1,303 @@
+//! The socket of a client, with the bytes that were read to detect the protocol: HTTP/1.1, or HTTP/2 with prior
+//! knowledge.
+//!
+//! Also writes the 1xx answers that hyper cannot send (`interim`). Used by `accept`.
+
+use std::io;
+use std::mem::MaybeUninit;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+
+use bytes::{Buf, Bytes, BytesMut};
+use callboard::http::{SHORT_MAX, poll_write_joined};
+use callboard::mesh::MeshStream;
+use hyper::rt::{Read, ReadBufCursor, Write};
+use hyper_util::rt::TokioIo;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
+
+use super::connection::ConnectionState;
+use crate::ports::socket::Socket;
+
+/// The first bytes of an HTTP/2 client with prior knowledge (RFC 9113 section 3.4).
+const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+
+/// A longer first word is no method.
+const METHOD_MAX: usize = 256;
+
+/// The protocol of a client.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ClientProtocol {
+    Http1,
+    Http2,
+    /// Not HTTP.
+    Other,
+}
+
+/// The connection of a client.
+pub(crate) enum ClientStream {
+    /// A socket without TLS.
+    Plain(Socket),
+    /// Another service, with TLS.
+    Mesh(MeshStream),
+}
+
+impl ClientStream {
+    /// Returns the name of the calling service, if it has proved it.
+    pub(crate) fn caller(&self) -> Option<&str> {
+        match self {
+            ClientStream::Plain(_) => None,
+            ClientStream::Mesh(stream) => Some(stream.caller()),
+        }
+    }
+
+    fn stream(self: Pin<&mut Self>) -> Pin<&mut dyn Duplex> {
+        match self.get_mut() {
+            ClientStream::Plain(socket) => Pin::new(socket),
+            ClientStream::Mesh(stream) => Pin::new(stream),
+        }
+    }
+}
+
+trait Duplex: AsyncRead + AsyncWrite + Unpin {}
+impl<T: AsyncRead + AsyncWrite + Unpin> Duplex for T {}
+
+impl AsyncRead for ClientStream {
+    #[inline]
+    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        self.stream().poll_read(cx, buf)
+    }
+}
+
+impl AsyncWrite for ClientStream {
+    #[inline]
+    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        self.stream().poll_write(cx, bytes)
+    }
+
+    #[inline]
+    fn poll_write_vectored(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        slices: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        poll_write_joined(self.stream(), cx, slices)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        matches!(self, ClientStream::Plain(_))
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.stream().poll_flush(cx)
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.stream().poll_shutdown(cx)
+    }
+}
+
+/// A client's socket.
+pub(crate) struct ClientIo {
+    buffered: Bytes,
+    socket: TokioIo<ClientStream>,
+    state: Arc<ConnectionState>,
+    /// The 1xx answers that are being written.
+    interim: Bytes,
+    /// Whether hyper has no bytes of an earlier answer left to write.
+    flushed: bool,
+}
+
+impl ClientIo {
+    /// Waits for the first bytes and detects the protocol; `None` when the client closed before sending any.
+    pub(crate) async fn detect(
+        mut socket: ClientStream,
+        state: Arc<ConnectionState>,
+    ) -> io::Result<Option<(ClientProtocol, ClientIo)>> {
+        let mut buffered = BytesMut::with_capacity(1_024);
+        let protocol = loop {
+            if socket.read_buf(&mut buffered).await? == 0 {
+                return Ok(None);
+            }
+            state.received();
+            if let Some(protocol) = detect_protocol(&buffered) {
+                break protocol;
+            }
+        };
+        let socket = TokioIo::new(socket);
+        let io = ClientIo { buffered: buffered.freeze(), socket, state, interim: Bytes::new(), flushed: true };
+        Ok(Some((protocol, io)))
+    }
+}
+
+impl ClientIo {
+    /// Returns the connection after HTTP has ended on it, and the bytes that were read: `ahead` by hyper, the others here.
+    pub(crate) fn into_stream(self, ahead: Bytes) -> (ClientStream, Bytes) {
+        let ahead = if self.buffered.is_empty() { ahead } else { [ahead, self.buffered].concat().into() };
+        (self.socket.into_inner(), ahead)
+    }
+
+    /// Returns the bytes that are there, at most those of a short message; none when the client has closed.
+    pub(crate) fn poll_bytes(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Bytes>> {
+        let mut buffer = [MaybeUninit::uninit(); SHORT_MAX];
+        let mut buffer = hyper::rt::ReadBuf::uninit(&mut buffer);
+        ready!(Pin::new(self).poll_read(cx, buffer.unfilled()))?;
+        Poll::Ready(Ok(Bytes::copy_from_slice(buffer.filled())))
+    }
+
+    /// Has the next reads return these bytes first.
+    pub(crate) fn unread(&mut self, parts: &[&[u8]]) {
+        self.buffered = [&parts.concat(), &self.buffered[..]].concat().into();
+    }
+
+    /// Writes 1xx answers, if there are any and nothing has to be written before them.
+    #[inline]
+    fn poll_interim(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        if self.interim.is_empty() {
+            match self.state.interim.take() {
+                None => return Poll::Ready(Ok(())),
+                // The rest of an earlier answer and the final answer cannot be told apart any more.
+                Some(_) if !self.flushed => return Poll::Ready(Ok(())),
+                Some(interim) => self.interim = interim,
+            }
+        }
+        while !self.interim.is_empty() {
+            let written = ready!(Pin::new(&mut self.socket).poll_write(cx, &self.interim))?;
+            if written == 0 {
+                return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
+            }
+            self.interim.advance(written);
+        }
+        Poll::Ready(Ok(()))
+    }
+
+    /// Records whether the client takes what it is sent.
+    #[inline]
+    fn wrote(&mut self, written: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
+        self.flushed = false;
+        self.state.record_write(written.is_ready());
+        written
+    }
+}
+
+/// Returns the protocol as soon as the bytes determine it. HTTP/1 begins with a method and a space, and its first line names
+/// the version.
+fn detect_protocol(bytes: &[u8]) -> Option<ClientProtocol> {
+    let common = bytes.iter().zip(PREFACE).take_while(|(given, expected)| given == expected).count();
+    if common == PREFACE.len() {
+        return Some(ClientProtocol::Http2);
+    }
+    if common == bytes.len() {
+        return None;
+    }
+    // Servers ignore empty lines before a request (RFC 9112 section 2.2).
+    let line = &bytes[bytes.iter().take_while(|byte| matches!(byte, b'\r' | b'\n')).count()..];
+    let method = line.iter().take_while(|byte| is_token(**byte)).count();
+    match line.get(method) {
+        None if bytes.len() < METHOD_MAX => None,
+        Some(b' ') if method > 0 => match line.split_inclusive(|byte| *byte == b'\n').next() {
+            Some(whole) if whole.ends_with(b"\n") && !whole.windows(6).any(|part| part == b" HTTP/") => {
+                Some(ClientProtocol::Other)
+            }
+            _ => Some(ClientProtocol::Http1),
+        },
+        _ => Some(ClientProtocol::Other),
+    }
+}
+
+/// Returns whether a method may have this byte (RFC 9110 section 5.6.2).
+fn is_token(byte: u8) -> bool {
+    byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte)
+}
+
+impl Read for ClientIo {
+    #[inline]
+    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, mut buf: ReadBufCursor<'_>) -> Poll<io::Result<()>> {
+        if !self.buffered.is_empty() {
+            let length = self.buffered.len().min(buf.remaining());
+            buf.put_slice(&self.buffered[..length]);
+            self.buffered.advance(length);
+            if self.buffered.is_empty() {
+                self.buffered = Bytes::new();
+            }
+            return Poll::Ready(Ok(()));
+        }
+        if self.flushed
+            && let Poll::Ready(Err(error)) = self.poll_interim(cx)
+        {
+            return Poll::Ready(Err(error));
+        }
+        let read = Pin::new(&mut self.socket).poll_read(cx, buf);
+        if read.is_ready() {
+            self.state.received();
+        }
+        read
+    }
+}
+
+impl Write for ClientIo {
+    #[inline]
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+        ready!(self.poll_interim(cx))?;
+        let written = Pin::new(&mut self.socket).poll_write(cx, buf);
+        self.wrote(written)
+    }
+
+    #[inline]
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bufs: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        ready!(self.poll_interim(cx))?;
+        let written = Pin::new(&mut self.socket).poll_write_vectored(cx, bufs);
+        self.wrote(written)
+    }
+
+    #[inline]
+    fn is_write_vectored(&self) -> bool {
+        self.socket.is_write_vectored()
+    }
+
+    #[inline]
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let flushed = Pin::new(&mut self.socket).poll_flush(cx);
+        self.flushed |= flushed.is_ready();
+        flushed
+    }
+
+    #[inline]
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.socket).poll_shutdown(cx)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_first_bytes_determine_the_protocol() {
+        for (bytes, expected) in [
+            (&b"GET / HTTP/1.1\r\n"[..], Some(ClientProtocol::Http1)),
+            (b"P", None),
+            (b"PR", None),
+            (b"POST", None),
+            (b"POST /", Some(ClientProtocol::Http1)),
+            (b"\r\nGET / HTTP/1.0\r\n", Some(ClientProtocol::Http1)),
+            (b"PROPFIND / HTTP/1.1", Some(ClientProtocol::Http1)),
+            (b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r", None),
+            (b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", Some(ClientProtocol::Http2)),
+            (b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0", Some(ClientProtocol::Http2)),
+            // TLS, PostgreSQL, Redis, memcached, MQTT.
+            (b"\x16\x03\x01", Some(ClientProtocol::Other)),
+            (b"\0\0\0\x08\x04\xd2\x16\x2f", Some(ClientProtocol::Other)),
+            (b"*1\r\n$4\r\nPING\r\n", Some(ClientProtocol::Other)),
+            (b"set a 0 0 1\r\nx\r\n", Some(ClientProtocol::Other)),
+            (b"\x10\x0c\0\x04MQTT", Some(ClientProtocol::Other)),
+            (&[b'x'; METHOD_MAX], Some(ClientProtocol::Other)),
+        ] {
+            assert_eq!(detect_protocol(bytes), expected, "{bytes:?}");
+        }
+    }
+}

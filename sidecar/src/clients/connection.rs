@@ -1,0 +1,337 @@
+//! The state of client connections: requests in flight, idle time, and the signal to close.
+//!
+//! There is no timer for each connection or request. Each worker checks its connections once a second
+//! (`ConnectionTracker::sweep`) and wakes only those that must close; a connection reads one atomic per poll. Used by
+//! `accept` and `forward`.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, Ordering};
+use std::task::{Context, Waker};
+use std::time::Duration;
+
+use futures_util::task::AtomicWaker;
+use parking_lot::Mutex;
+
+use super::interim::Interim;
+
+/// Tells a connection whether to close.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[repr(u8)]
+pub(crate) enum ShutdownSignal {
+    /// Continue.
+    Run = 0,
+    /// Finish the requests in flight and accept no new ones.
+    Finish = 1,
+    /// Close immediately.
+    Drop = 2,
+}
+
+/// The state that a connection shares with the tracker and with its requests.
+#[derive(Debug, Default)]
+pub(crate) struct ConnectionState {
+    signal: AtomicU8,
+    waker: AtomicWaker,
+    /// Requests whose answers have not been sent completely.
+    busy: AtomicU32,
+    /// Changes with every activity that resets the idle time.
+    activity: AtomicU32,
+    /// Bytes arrived while no request was in flight: a request head has begun.
+    head: AtomicBool,
+    /// The client does not read what it is sent.
+    blocked: AtomicBool,
+    /// Whether the task of the connection is woken by the next signal.
+    registered: AtomicBool,
+    /// The 1xx answers for the client.
+    pub(crate) interim: Interim,
+}
+
+impl ConnectionState {
+    /// The present signal.
+    #[inline]
+    pub(crate) fn signal(&self) -> ShutdownSignal {
+        match self.signal.load(Ordering::Relaxed) {
+            0 => ShutdownSignal::Run,
+            1 => ShutdownSignal::Finish,
+            _ => ShutdownSignal::Drop,
+        }
+    }
+
+    /// Wakes the calling task when the signal changes. A wake-up ends the registration.
+    pub(crate) fn register(&self, waker: &Waker) {
+        self.waker.register(waker);
+        self.registered.store(true, Ordering::Relaxed);
+    }
+
+    /// The present signal. The calling task is woken when it changes.
+    #[inline]
+    pub(crate) fn poll_signal(&self, cx: &Context<'_>) -> ShutdownSignal {
+        // A task keeps its waker, so it registers only after a wake-up.
+        if !self.registered.load(Ordering::Relaxed) || self.signal() != ShutdownSignal::Run {
+            self.register(cx.waker());
+        }
+        self.signal()
+    }
+
+    /// Wakes the task of the connection.
+    pub(crate) fn wake(&self) {
+        self.registered.store(false, Ordering::Relaxed);
+        self.waker.wake();
+    }
+
+    /// Records an attempt to write to the client, and whether it took the bytes.
+    #[inline]
+    pub(crate) fn record_write(&self, taken: bool) {
+        if self.blocked.load(Ordering::Relaxed) == taken {
+            self.blocked.store(!taken, Ordering::Relaxed);
+            self.record_activity();
+        }
+    }
+
+    /// Records activity, such as bytes in a tunnel.
+    #[inline]
+    pub(crate) fn record_activity(&self) {
+        self.activity.store(self.activity.load(Ordering::Relaxed).wrapping_add(1), Ordering::Relaxed);
+    }
+
+    /// Records received bytes.
+    #[inline]
+    pub(crate) fn received(&self) {
+        if self.busy.load(Ordering::Relaxed) == 0 {
+            self.head.store(true, Ordering::Relaxed);
+        }
+    }
+
+    /// Returns whether no request is in flight.
+    fn is_idle(&self) -> bool {
+        self.busy.load(Ordering::Relaxed) == 0
+    }
+
+    fn send(&self, signal: ShutdownSignal) {
+        self.signal.fetch_max(signal as u8, Ordering::Relaxed);
+        self.wake();
+    }
+}
+
+/// Counts one request as in flight until it is dropped.
+#[derive(Debug)]
+pub(crate) struct RequestGuard(Arc<ConnectionState>);
+
+impl RequestGuard {
+    /// Starts a request.
+    #[inline]
+    pub(crate) fn new(state: &Arc<ConnectionState>) -> RequestGuard {
+        state.busy.fetch_add(1, Ordering::Relaxed);
+        state.head.store(false, Ordering::Relaxed);
+        state.record_activity();
+        RequestGuard(Arc::clone(state))
+    }
+}
+
+impl RequestGuard {
+    /// Returns whether the client does not take what it is sent.
+    #[inline]
+    pub(crate) fn is_blocked(&self) -> bool {
+        self.0.blocked.load(Ordering::Relaxed)
+    }
+}
+
+impl Drop for RequestGuard {
+    #[inline]
+    fn drop(&mut self) {
+        self.0.busy.fetch_sub(1, Ordering::Relaxed);
+        self.0.record_activity();
+    }
+}
+
+/// How the time limits apply to a connection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ConnectionKind {
+    /// HTTP/1: a request head must be complete in time.
+    Http1,
+    /// Any other protocol: only the idle time is limited.
+    Other,
+}
+
+/// The connections of one worker.
+#[derive(Debug)]
+pub(crate) struct ConnectionTracker {
+    rows: Mutex<Vec<Row>>,
+    /// The signal for new connections.
+    signal: AtomicU8,
+    /// Another process has taken the ports.
+    replaced: AtomicBool,
+    head_max: u32,
+    quiet_max: u32,
+}
+
+#[derive(Debug)]
+struct Row {
+    state: Arc<ConnectionState>,
+    kind: ConnectionKind,
+    activity: u32,
+    quiet: u32,
+    head: u32,
+}
+
+/// Time between two sweeps, the unit of all time limits here.
+pub(crate) const SWEEP: Duration = Duration::from_secs(1);
+
+impl ConnectionTracker {
+    /// Creates a tracker with the time limits of its connections.
+    pub(crate) fn new(request_header: Duration, idle: Duration) -> ConnectionTracker {
+        let sweeps = |time: Duration| u32::try_from(time.as_secs().max(1)).unwrap_or(u32::MAX);
+        ConnectionTracker {
+            rows: Mutex::new(Vec::new()),
+            signal: AtomicU8::new(ShutdownSignal::Run as u8),
+            replaced: AtomicBool::new(false),
+            head_max: sweeps(request_header),
+            quiet_max: sweeps(idle),
+        }
+    }
+
+    /// Adds a connection. It is removed once its state is not referenced elsewhere.
+    pub(crate) fn add(&self, kind: ConnectionKind) -> Arc<ConnectionState> {
+        let state = Arc::new(ConnectionState::default());
+        let mut rows = self.rows.lock();
+        let signal = match self.replaced.load(Ordering::Relaxed) && kind == ConnectionKind::Other {
+            true => self.signal.load(Ordering::Relaxed).max(ShutdownSignal::Finish as u8),
+            false => self.signal.load(Ordering::Relaxed),
+        };
+        state.signal.store(signal, Ordering::Relaxed);
+        rows.push(Row { state: Arc::clone(&state), kind, activity: 0, quiet: 0, head: 0 });
+        state
+    }
+
+    /// Checks every connection: removes closed ones, and signals those that were idle or sent an incomplete request
+    /// head for too long.
+    pub(crate) fn sweep(&self) {
+        self.rows.lock().retain_mut(|row| {
+            // Only the tracker holds the state: the connection has ended.
+            if Arc::strong_count(&row.state) == 1 {
+                return false;
+            }
+            let activity = row.state.activity.load(Ordering::Relaxed);
+            let active = std::mem::replace(&mut row.activity, activity) != activity;
+            // A request in flight has its own time limits, except while its client reads nothing.
+            let busy = !row.state.is_idle();
+            if active || (busy && !row.state.blocked.load(Ordering::Relaxed)) {
+                (row.quiet, row.head) = (0, 0);
+                return true;
+            }
+            row.quiet += 1;
+            let in_head = row.kind == ConnectionKind::Http1 && row.state.head.load(Ordering::Relaxed);
+            row.head = if in_head { row.head + 1 } else { 0 };
+            let quiet_max = self.quiet_max.saturating_add(u32::from(!busy));
+            if row.head > self.head_max || row.quiet > quiet_max {
+                row.state.send(ShutdownSignal::Drop);
+            } else if row.quiet > self.quiet_max {
+                // A request that arrives at this moment is still answered.
+                row.state.send(ShutdownSignal::Finish);
+            }
+            true
+        });
+    }
+
+    /// Lets connections end when their clients expect it: HTTP/2 has a message for that. One of HTTP/1 ends with its next
+    /// answer, because a client may be sending a request on it at any time.
+    pub(crate) fn finish_when_used(&self) {
+        let rows = self.rows.lock();
+        self.replaced.store(true, Ordering::Relaxed);
+        for row in rows.iter().filter(|row| row.kind == ConnectionKind::Other) {
+            row.state.send(ShutdownSignal::Finish);
+        }
+    }
+
+    /// Signals every connection, including future ones.
+    pub(crate) fn send(&self, signal: ShutdownSignal) {
+        let rows = self.rows.lock();
+        self.signal.fetch_max(signal as u8, Ordering::Relaxed);
+        for row in rows.iter() {
+            row.state.send(signal);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn tracker() -> ConnectionTracker {
+        ConnectionTracker::new(Duration::from_secs(2), Duration::from_secs(5))
+    }
+
+    #[test]
+    fn an_idle_connection_is_drained_then_closed() {
+        let tracker = tracker();
+        let state = tracker.add(ConnectionKind::Http1);
+        let orders: Vec<ShutdownSignal> = (0..7)
+            .map(|_| {
+                tracker.sweep();
+                state.signal()
+            })
+            .collect();
+        assert_eq!(orders[..5], [ShutdownSignal::Run; 5]);
+        assert_eq!(orders[5..], [ShutdownSignal::Finish, ShutdownSignal::Drop]);
+    }
+
+    #[test]
+    fn a_connection_with_a_request_in_flight_stays_open() {
+        let tracker = tracker();
+        let state = tracker.add(ConnectionKind::Http1);
+        let busy = RequestGuard::new(&state);
+        (0..100).for_each(|_| tracker.sweep());
+        assert_eq!(state.signal(), ShutdownSignal::Run);
+        drop(busy);
+        (0..5).for_each(|_| tracker.sweep());
+        assert_eq!(state.signal(), ShutdownSignal::Run, "idle time starts when the answer has been sent");
+    }
+
+    #[test]
+    fn a_client_that_does_not_read_its_answer_is_disconnected() {
+        let tracker = tracker();
+        let state = tracker.add(ConnectionKind::Http1);
+        let _busy = RequestGuard::new(&state);
+        for _ in 0..20 {
+            state.record_write(false);
+            state.record_write(true);
+            state.record_write(false);
+            tracker.sweep();
+        }
+        assert_eq!(state.signal(), ShutdownSignal::Run, "it reads slowly");
+        (0..6).for_each(|_| tracker.sweep());
+        assert_eq!(state.signal(), ShutdownSignal::Drop);
+    }
+
+    #[test]
+    fn an_incomplete_request_head_closes_the_connection() {
+        let tracker = tracker();
+        let (slow, other) = (tracker.add(ConnectionKind::Http1), tracker.add(ConnectionKind::Other));
+        slow.received();
+        other.received();
+        (0..3).for_each(|_| tracker.sweep());
+        assert_eq!((slow.signal(), other.signal()), (ShutdownSignal::Drop, ShutdownSignal::Run));
+    }
+
+    #[test]
+    fn an_order_reaches_those_who_come_later() {
+        let tracker = tracker();
+        let before = tracker.add(ConnectionKind::Http1);
+        tracker.send(ShutdownSignal::Finish);
+        let after = tracker.add(ConnectionKind::Http1);
+        assert_eq!((before.signal(), after.signal()), (ShutdownSignal::Finish, ShutdownSignal::Finish));
+    }
+
+    #[test]
+    fn activity_resets_idle_time_and_closed_connections_are_removed() {
+        let tracker = tracker();
+        let state = tracker.add(ConnectionKind::Other);
+        for _ in 0..100 {
+            state.record_activity();
+            tracker.sweep();
+        }
+        assert_eq!(state.signal(), ShutdownSignal::Run);
+        drop(state);
+        tracker.sweep();
+        assert!(tracker.rows.lock().is_empty());
+    }
+}

@@ -1,0 +1,8 @@
+//! The connections of clients: accepting them, detecting their protocol, and closing idle ones.
+
+pub(crate) mod accept;
+pub(crate) mod client_io;
+pub(crate) mod connection;
+pub(crate) mod interim;
+pub(crate) mod proxy_protocol;
+pub(crate) mod short_exchange;

@@ -1,0 +1,137 @@
+//! The header of the PROXY protocol, by which load balancers tell the address of the client at the start of a connection.
+
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+use ppp::v2::{Builder, Command, Protocol, Version};
+use ppp::{HeaderResult, v1, v2};
+use tokio::io::AsyncReadExt;
+
+use crate::config::ProxyProtocol;
+use crate::ports::socket::Socket;
+
+/// How long the header may take.
+const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
+/// The longest accepted header: the addresses, and room for what load balancers add.
+const LENGTH_MAX: usize = 4_096;
+/// The longest header of version 1.
+const LINE_MAX: usize = 107;
+
+/// Both ends of a client's connection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Ends {
+    pub(crate) source: SocketAddr,
+    pub(crate) destination: SocketAddr,
+}
+
+impl Ends {
+    /// Returns the ends of a connection to this process; none for a Unix socket.
+    pub(crate) fn of(socket: &Socket) -> Option<Ends> {
+        let Socket::Tcp(socket) = socket else { return None };
+        Some(Ends { source: socket.peer_addr().ok()?, destination: socket.local_addr().ok()? })
+    }
+}
+
+/// Reads the header, and nothing that follows it. None when the sender opened the connection for itself.
+pub(crate) async fn read(socket: &mut Socket) -> io::Result<Option<Ends>> {
+    tokio::time::timeout(HEADER_TIMEOUT, read_header(socket)).await.map_err(|_| io::ErrorKind::TimedOut)?
+}
+
+async fn read_header(socket: &mut Socket) -> io::Result<Option<Ends>> {
+    let mut header = Vec::with_capacity(128);
+    while !is_whole(&header) {
+        // Byte by byte, because the next protocol begins after the header.
+        header.push(socket.read_u8().await?);
+        if header.len() > LENGTH_MAX {
+            return Err(malformed("it is too long"));
+        }
+    }
+    addresses(&HeaderResult::parse(&header))
+}
+
+/// Returns whether a header is complete: version 1 is a line, and version 2 states its length.
+fn is_whole(header: &[u8]) -> bool {
+    match header {
+        [b'\r', rest @ ..] => match rest.get(13..15) {
+            Some(&[high, low]) => rest.len() >= 15 + usize::from(u16::from_be_bytes([high, low])),
+            _ => false,
+        },
+        line => line.ends_with(b"\n") || line.len() >= LINE_MAX,
+    }
+}
+
+fn malformed(reason: impl std::fmt::Display) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, format!("no valid header of the PROXY protocol: {reason}"))
+}
+
+fn addresses(parsed: &HeaderResult<'_>) -> io::Result<Option<Ends>> {
+    let ends = |source: IpAddr, source_port, destination: IpAddr, port| Ends {
+        source: SocketAddr::new(source, source_port),
+        destination: SocketAddr::new(destination, port),
+    };
+    Ok(match parsed {
+        HeaderResult::V1(Err(error)) => return Err(malformed(error)),
+        HeaderResult::V2(Err(error)) => return Err(malformed(error)),
+        HeaderResult::V1(Ok(header)) => match header.addresses {
+            v1::Addresses::Unknown => None,
+            v1::Addresses::Tcp4(ip) => {
+                Some(ends(ip.source_address.into(), ip.source_port, ip.destination_address.into(), ip.destination_port))
+            }
+            v1::Addresses::Tcp6(ip) => {
+                Some(ends(ip.source_address.into(), ip.source_port, ip.destination_address.into(), ip.destination_port))
+            }
+        },
+        // A health check of the load balancer.
+        HeaderResult::V2(Ok(header)) if header.command == Command::Local => None,
+        HeaderResult::V2(Ok(header)) => match header.addresses {
+            v2::Addresses::IPv4(ip) => {
+                Some(ends(ip.source_address.into(), ip.source_port, ip.destination_address.into(), ip.destination_port))
+            }
+            v2::Addresses::IPv6(ip) => {
+                Some(ends(ip.source_address.into(), ip.source_port, ip.destination_address.into(), ip.destination_port))
+            }
+            v2::Addresses::Unix(_) | v2::Addresses::Unspecified => None,
+        },
+    })
+}
+
+/// Builds the header for a client; without its address, one that says so.
+pub(crate) fn header(version: ProxyProtocol, ends: Option<Ends>) -> io::Result<Vec<u8>> {
+    let ends = ends.map(|ends| (ends.source, ends.destination));
+    match (version, ends) {
+        (ProxyProtocol::V1, ends) => {
+            Ok(ends.map_or(v1::Addresses::Unknown, v1::Addresses::from).to_string().into_bytes())
+        }
+        (ProxyProtocol::V2, Some(ends)) => {
+            Builder::with_addresses(Version::Two | Command::Proxy, Protocol::Stream, ends).build()
+        }
+        (ProxyProtocol::V2, None) => {
+            Builder::with_addresses(Version::Two | Command::Local, Protocol::Unspecified, v2::Addresses::Unspecified)
+                .build()
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_header_is_read_as_it_was_written() {
+        for (source, destination) in [("10.0.0.1:5000", "10.0.0.2:80"), ("[fd00::1]:5000", "[fd00::2]:80")] {
+            let ends = Ends { source: source.parse().unwrap(), destination: destination.parse().unwrap() };
+            for version in [ProxyProtocol::V1, ProxyProtocol::V2] {
+                for ends in [Some(ends), None] {
+                    let written = header(version, ends).unwrap();
+                    for length in 1..written.len() {
+                        assert!(!is_whole(&written[..length]), "{written:?} {length}");
+                    }
+                    assert!(is_whole(&written));
+                    assert_eq!(addresses(&HeaderResult::parse(&written)).unwrap(), ends, "{written:?}");
+                }
+            }
+        }
+        assert!(addresses(&HeaderResult::parse(b"GET / HTTP/1.1\r\n\r\n")).is_err());
+    }
+}

@@ -1,0 +1,67 @@
+//! Binds the addresses of the ports, once for each worker.
+
+use std::io;
+use std::path::Path;
+
+use socket2::{Domain, Type};
+
+use super::inherited::Inherited;
+use super::socket::BoundSocket;
+use crate::config::ListenAddress;
+use crate::error::Error;
+
+/// The length of the kernel's accept queue.
+const BACKLOG: i32 = 4_096;
+
+/// Binds an address once for each worker, or takes the sockets that another process has bound to it. Returns it with the
+/// port that was chosen for port 0.
+pub(crate) fn bind(
+    what: &str,
+    address: &ListenAddress,
+    count: usize,
+    inherited: &mut Inherited,
+) -> Result<(ListenAddress, Vec<BoundSocket>), Error> {
+    let bound = match (inherited.take(what, address), address) {
+        (taken, _) if !taken.is_empty() => share(taken, count),
+        (_, ListenAddress::Tcp(address)) => bind_tcp(*address, count),
+        (_, ListenAddress::Unix(path)) => bind_unix(path, count),
+    };
+    bound.map_err(|source| Error::Listen { what: what.to_owned(), address: address.to_string(), source })
+}
+
+/// Adds handles until there is a socket for each worker. Each socket has a queue of its own, so none may be left out: there
+/// may be more of them than workers.
+fn share(mut sockets: Vec<BoundSocket>, count: usize) -> io::Result<(ListenAddress, Vec<BoundSocket>)> {
+    let address = sockets.first().ok_or(io::ErrorKind::AddrNotAvailable)?.address()?;
+    for next in 0..count.saturating_sub(sockets.len()) {
+        sockets.push(sockets[next].try_clone()?);
+    }
+    Ok((address, sockets))
+}
+
+fn bind_tcp(mut address: std::net::SocketAddr, count: usize) -> io::Result<(ListenAddress, Vec<BoundSocket>)> {
+    let mut listeners = Vec::with_capacity(count);
+    for _ in 0..count {
+        let socket = socket2::Socket::new(Domain::for_address(address), Type::STREAM, None)?;
+        socket.set_reuse_address(true)?;
+        // Only with several workers: with a single one, a second sidecar could silently share the port.
+        socket.set_reuse_port(count > 1)?;
+        socket.bind(&address.into())?;
+        socket.listen(BACKLOG)?;
+        let listener = std::net::TcpListener::from(socket);
+        // For port 0 the kernel has chosen a port, which the other listeners share.
+        address = listener.local_addr()?;
+        listeners.push(BoundSocket::tcp(listener, false));
+    }
+    Ok((address.into(), listeners))
+}
+
+fn bind_unix(path: &Path, count: usize) -> io::Result<(ListenAddress, Vec<BoundSocket>)> {
+    // The file stays when a process ends. It is replaced only where no process accepts connections.
+    if std::os::unix::net::UnixStream::connect(path)
+        .is_err_and(|error| error.kind() == io::ErrorKind::ConnectionRefused)
+    {
+        std::fs::remove_file(path)?;
+    }
+    share(vec![BoundSocket::unix(std::os::unix::net::UnixListener::bind(path)?, false)], count)
+}

@@ -1,0 +1,219 @@
+//! Replaces the process without closing a port: the listening sockets go to a new process of the same command.
+//!
+//! A pair of sockets connects the two, at the standard input of the new one. The old process sends its listening sockets.
+//! The new one opens its services, accepts connections, and says so. The old one then accepts no more, gives up the
+//! registration, and sends the ID of the instance, which the new one registers again. If the new process ends before that,
+//! the old one serves on. Used by `server`.
+
+use std::future::pending;
+use std::io::{self, IoSlice, IoSliceMut};
+use std::mem::MaybeUninit;
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::os::unix::net::UnixStream as StdUnixStream;
+use std::process::Stdio;
+use std::time::Duration;
+
+use rustix::net::sockopt::{Timeout, set_socket_timeout};
+use rustix::net::{
+    AddressFamily, RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer, SendAncillaryMessage,
+    SendFlags, SocketFlags, SocketType, recvmsg, sendmsg, socketpair,
+};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::UnixStream;
+use tokio::process::{Child, Command};
+
+use super::socket::BoundSocket;
+
+/// The environment variable with the id of the process that is replaced.
+const REPLACES: &str = "CALLBOARD_SIDECAR_REPLACES";
+/// How long the new process may take to read the sockets.
+const SEND_MAX: Duration = Duration::from_secs(10);
+/// How long the new process may take to open its services.
+const READY_MAX: Duration = Duration::from_secs(60);
+/// The longest message: a sign and the name of a port.
+const MESSAGE_MAX: usize = 1_024;
+
+/// The sign of a socket of this process, of one that the service manager holds as well, and of the end.
+const OWN: u8 = b'=';
+const SHARED: u8 = b'+';
+const END: u8 = b'.';
+
+/// A new process that will replace this one.
+pub(crate) struct Successor {
+    child: Child,
+    link: UnixStream,
+    is_ready: bool,
+}
+
+impl Successor {
+    /// Starts the program again, with the same arguments, and sends it the sockets.
+    pub(crate) fn start<'a>(sockets: impl IntoIterator<Item = (String, &'a BoundSocket)>) -> io::Result<Successor> {
+        let (ours, theirs) = socketpair(AddressFamily::UNIX, SocketType::SEQPACKET, SocketFlags::CLOEXEC, None)?;
+        set_socket_timeout(&ours, Timeout::Send, Some(SEND_MAX))?;
+        let mut arguments = std::env::args_os();
+        // As it was called, so that a link to the newest version leads to that one.
+        let program = arguments.next().ok_or(io::ErrorKind::NotFound)?;
+        let mut command = Command::new(program);
+        command.args(arguments).env(REPLACES, std::process::id().to_string()).stdin(Stdio::from(theirs));
+        let child = command.spawn()?;
+        // The command holds the other end, whose close tells the end of the process.
+        drop(command);
+        for (name, socket) in sockets {
+            let sign = if socket.is_shared { SHARED } else { OWN };
+            send(&ours, &[&[sign], name.as_bytes()].concat(), Some(socket.as_fd()))?;
+        }
+        send(&ours, &[END], None)?;
+        Ok(Successor { child, link: asynchronous(ours)?, is_ready: false })
+    }
+
+    /// Its process id; none when it has ended.
+    pub(crate) fn pid(&self) -> Option<u32> {
+        self.child.id()
+    }
+
+    /// Returns whether it accepts connections.
+    pub(crate) fn is_ready(&self) -> bool {
+        self.is_ready
+    }
+
+    /// Waits until it accepts connections; forever without one.
+    pub(crate) async fn ready(successor: &mut Option<Successor>) -> io::Result<()> {
+        let Some(successor) = successor else { return pending().await };
+        let mut message = [0; 1];
+        let failed = match tokio::time::timeout(READY_MAX, successor.link.read(&mut message)).await {
+            Ok(Ok(1..)) => {
+                successor.is_ready = true;
+                return Ok(());
+            }
+            Ok(Ok(0)) => io::Error::other("it ended before it was ready; its log has the reason"),
+            Ok(Err(error)) => error,
+            Err(_) => io::Error::other(format!("it was not ready within {READY_MAX:?}")),
+        };
+        Err(failed)
+    }
+
+    /// Lets it register the instance with this ID; empty without one.
+    pub(crate) async fn release(mut self, instance: &str) -> io::Result<()> {
+        self.link.write_all(format!("{}{instance}", char::from(END)).as_bytes()).await
+    }
+}
+
+impl Drop for Successor {
+    fn drop(&mut self) {
+        if !self.is_ready {
+            // It would serve beside this process. Fails if it has ended.
+            let _ = self.child.start_kill();
+        }
+    }
+}
+
+/// The process that this one replaces.
+#[derive(Debug)]
+pub(crate) struct Predecessor {
+    link: OwnedFd,
+}
+
+impl Predecessor {
+    /// Returns the process that has started this one to replace it, if there is one.
+    pub(crate) fn find() -> io::Result<Option<Predecessor>> {
+        let replaced = std::env::var(REPLACES).ok().and_then(|pid| pid.parse().ok());
+        let parent = rustix::process::getppid().map(|pid| pid.as_raw_nonzero().get());
+        if replaced.is_none() || replaced != parent {
+            return Ok(None);
+        }
+        let link = rustix::stdio::stdin().try_clone_to_owned()?;
+        // So that the end of this process closes the link.
+        rustix::stdio::dup2_stdin(std::fs::File::open("/dev/null")?)?;
+        Ok(Some(Predecessor { link }))
+    }
+
+    /// Receives its listening sockets.
+    pub(crate) fn sockets(&self) -> io::Result<Vec<(String, BoundSocket)>> {
+        let mut sockets = Vec::new();
+        loop {
+            let (message, socket) = receive(&self.link)?;
+            let Some((sign, name)) = message.split_first() else { return Err(io::ErrorKind::UnexpectedEof.into()) };
+            match (*sign, socket) {
+                (END, _) => return Ok(sockets),
+                (sign, Some(socket)) => {
+                    let name = String::from_utf8_lossy(name).into_owned();
+                    let is_tcp = rustix::net::getsockname(&socket)?.address_family() != AddressFamily::UNIX;
+                    let socket = match is_tcp {
+                        true => BoundSocket::tcp(socket.into(), sign == SHARED),
+                        false => BoundSocket::unix(socket.into(), sign == SHARED),
+                    };
+                    sockets.push((name, socket));
+                }
+                (_, None) => return Err(io::ErrorKind::InvalidData.into()),
+            }
+        }
+    }
+
+    /// Tells it that this process accepts connections, and waits until it accepts no more. Returns the ID of the instance
+    /// that it had registered, if there is one.
+    pub(crate) async fn take_over(self) -> io::Result<Option<String>> {
+        let mut link = asynchronous(self.link)?;
+        link.write_all(&[OWN]).await?;
+        let mut message = [0; MESSAGE_MAX];
+        let length = link.read(&mut message).await?;
+        let instance = message.get(1..length).map(|name| String::from_utf8_lossy(name).into_owned());
+        Ok(instance.filter(|instance| !instance.is_empty()))
+    }
+}
+
+fn asynchronous(link: OwnedFd) -> io::Result<UnixStream> {
+    let link = StdUnixStream::from(link);
+    link.set_nonblocking(true)?;
+    UnixStream::from_std(link)
+}
+
+/// Sends one message, with a socket or without.
+fn send(link: &OwnedFd, message: &[u8], socket: Option<BorrowedFd<'_>>) -> io::Result<()> {
+    let sockets = socket.map(|socket| [socket]);
+    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
+    let mut control = SendAncillaryBuffer::new(&mut space);
+    if let Some(sockets) = &sockets {
+        control.push(SendAncillaryMessage::ScmRights(sockets));
+    }
+    sendmsg(link, &[IoSlice::new(message)], &mut control, SendFlags::NOSIGNAL)?;
+    Ok(())
+}
+
+/// Receives one message; an empty one when the other process has ended.
+fn receive(link: &OwnedFd) -> io::Result<(Vec<u8>, Option<OwnedFd>)> {
+    let mut message = [0; MESSAGE_MAX];
+    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
+    let mut control = RecvAncillaryBuffer::new(&mut space);
+    let received = recvmsg(link, &mut [IoSliceMut::new(&mut message)], &mut control, RecvFlags::CMSG_CLOEXEC)?;
+    let socket = control.drain().find_map(|part| match part {
+        RecvAncillaryMessage::ScmRights(mut sockets) => sockets.next(),
+        _ => None,
+    });
+    Ok((message[..received.bytes].to_vec(), socket))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::TcpListener;
+
+    use super::*;
+
+    #[test]
+    fn sockets_arrive_with_their_names() {
+        let (ours, theirs) =
+            socketpair(AddressFamily::UNIX, SocketType::SEQPACKET, SocketFlags::CLOEXEC, None).unwrap();
+        let sent = BoundSocket::tcp(TcpListener::bind("127.0.0.1:0").unwrap(), true);
+        send(&ours, b"+upstream web", Some(sent.as_fd())).unwrap();
+        send(&ours, &[END], None).unwrap();
+        let received = Predecessor { link: theirs }.sockets().unwrap();
+        let [(name, socket)] = &received[..] else { panic!("{received:?}") };
+        assert_eq!((name.as_str(), socket.is_shared), ("upstream web", true));
+        assert_eq!(socket.address().unwrap(), sent.address().unwrap());
+
+        let (ours, theirs) =
+            socketpair(AddressFamily::UNIX, SocketType::SEQPACKET, SocketFlags::CLOEXEC, None).unwrap();
+        drop(ours);
+        let ended = Predecessor { link: theirs }.sockets().unwrap_err();
+        assert_eq!(ended.kind(), io::ErrorKind::UnexpectedEof);
+    }
+}

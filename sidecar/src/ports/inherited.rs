@@ -1,0 +1,111 @@
+//! Listening sockets that another process has bound: the service manager, or the process that this one replaces.
+//!
+//! Each belongs to a port of the settings, by its name or by its address. Used when ports are bound.
+
+use std::io;
+
+use listenfd::ListenFd;
+
+use super::handover::Predecessor;
+use super::socket::BoundSocket;
+use crate::config::ListenAddress;
+
+/// The sockets that no port has taken yet.
+#[derive(Debug, Default)]
+pub struct Inherited {
+    sockets: Vec<(String, BoundSocket)>,
+    pub(crate) predecessor: Option<Predecessor>,
+}
+
+impl Inherited {
+    /// Takes the sockets of a systemd socket unit (`LISTEN_FDS`), or those of the process that has started this one to
+    /// replace it.
+    ///
+    /// # Errors
+    /// When that process ends meanwhile.
+    pub fn from_environment() -> io::Result<Inherited> {
+        let mut inherited = Inherited::from_service_manager();
+        if let Some(predecessor) = Predecessor::find()? {
+            inherited.sockets.extend(predecessor.sockets()?);
+            inherited.predecessor = Some(predecessor);
+        }
+        Ok(inherited)
+    }
+
+    fn from_service_manager() -> Inherited {
+        let mut given = ListenFd::from_env();
+        let mut inherited = Inherited::default();
+        for number in 0..given.len() {
+            let tcp = given.take_tcp_listener(number).ok().flatten();
+            let socket = match tcp {
+                Some(listener) => Some(BoundSocket::tcp(listener, true)),
+                None => given.take_unix_listener(number).ok().flatten().map(|unix| BoundSocket::unix(unix, true)),
+            };
+            match socket {
+                Some(socket) => inherited.add(String::new(), socket),
+                None => tracing::warn!(number, "a socket of the service manager is no listening stream; not used"),
+            }
+        }
+        inherited
+    }
+
+    /// Adds a socket. The name is that of a port, or empty.
+    fn add(&mut self, name: String, socket: BoundSocket) {
+        self.sockets.push((name, socket));
+    }
+
+    /// Takes the sockets of a port: those with its name, unless it has moved, and those with its address.
+    pub(crate) fn take(&mut self, name: &str, wanted: &ListenAddress) -> Vec<BoundSocket> {
+        let belongs = |(given, socket): &mut (String, BoundSocket)| {
+            socket.address().is_ok_and(|address| is_at(&address, wanted, given == name))
+        };
+        self.sockets.extract_if(.., belongs).map(|(_, socket)| socket).collect()
+    }
+
+    /// Closes the sockets that no port has taken.
+    pub(crate) fn close_rest(self) {
+        for (name, socket) in self.sockets {
+            let address = socket.address().ok().map(|address| address.to_string());
+            tracing::warn!(name, address, "no port of the settings uses an inherited socket; closing it");
+        }
+    }
+}
+
+/// Returns whether a socket listens where a port is wanted. Port 0 is any port, for a socket that has the port's name.
+fn is_at(address: &ListenAddress, wanted: &ListenAddress, is_named: bool) -> bool {
+    match (address, wanted) {
+        (ListenAddress::Tcp(address), ListenAddress::Tcp(wanted)) => {
+            // A socket unit with a port alone listens on all addresses of IPv4 and IPv6.
+            let both_any = address.ip().is_unspecified() && wanted.ip().is_unspecified();
+            (address.ip() == wanted.ip() || both_any)
+                && (address.port() == wanted.port() || wanted.port() == 0 && is_named)
+        }
+        (address, wanted) => address == wanted,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::TcpListener;
+
+    use super::*;
+
+    #[test]
+    fn a_port_takes_its_sockets_by_name_or_address() {
+        let mut inherited = Inherited::default();
+        let sockets = ["upstream web", "admin", "", "upstream web"].map(|name| {
+            let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+            let address = listener.local_addr().unwrap();
+            inherited.add(name.to_owned(), BoundSocket::tcp(listener, false));
+            ListenAddress::from(address)
+        });
+        let any = "127.0.0.1:0".parse().unwrap();
+        let elsewhere = "127.0.0.2:0".parse().unwrap();
+        assert!(inherited.take("admin", &elsewhere).is_empty(), "the port has moved");
+        let web: Vec<_> = inherited.take("upstream web", &any).iter().map(|socket| socket.address().unwrap()).collect();
+        assert_eq!(web, [sockets[0].clone(), sockets[3].clone()]);
+        assert!(inherited.take("upstream web", &any).is_empty());
+        assert_eq!(inherited.take("outbound", &sockets[2]).len(), 1);
+        assert_eq!(inherited.sockets.len(), 1);
+    }
+}

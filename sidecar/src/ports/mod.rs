@@ -1,0 +1,7 @@
+//! Where clients connect: binding addresses, inheriting sockets, and handing them to a new process.
+
+pub(crate) mod bind;
+pub(crate) mod handover;
+pub(crate) mod inherited;
+pub(crate) mod socket;
+pub(crate) mod upstream_ports;

@@ -1,0 +1,139 @@
+//! The inbound side: a port in front of the local application, which callers use instead of the application's own.
+//!
+//! It limits and counts requests, tells callers the load of the application, with each answer and by probes, and lets
+//! requests in flight finish in a drain. With `mesh`, callers prove their name, and intentions decide about each request.
+//! A request that it cannot deliver is marked, so that its caller tries another instance. Called by `accept`.
+
+use std::fmt::Display;
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+use callboard::call::Undelivered;
+use callboard::endpoint::Load;
+use callboard::load::{self, BOUND_HEADER, LoadReporter};
+use callboard::mesh::{Intentions, Mesh};
+use callboard::route::CallView;
+use http::{HeaderValue, Request, Response};
+
+use crate::clients::client_io::ClientStream;
+use crate::forward::answer::AnswerForm;
+use crate::forward::failure::Failure;
+use crate::forward::http as forward_http;
+use crate::forward::request_body::RequestBody;
+use crate::forward::response_body::ResponseBody;
+use crate::ports::socket::Socket;
+use crate::telemetry::report::Report;
+use crate::upstreams::upstream::WorkerUpstream;
+use crate::workers::worker::Client;
+
+/// Distinguishes the local application from the service of its name in metrics and logs.
+pub(crate) const PREFIX: &str = "inbound:";
+
+/// One worker's part of the inbound port.
+pub(crate) struct Inbound {
+    application: Arc<WorkerUpstream>,
+    /// Shared by all workers.
+    reporter: LoadReporter,
+    requests_max: u32,
+    guard: Option<Guard>,
+}
+
+/// Identifies callers, and decides about their requests.
+#[derive(Clone)]
+pub(crate) struct Guard {
+    pub(crate) mesh: Mesh,
+    pub(crate) intentions: Intentions,
+}
+
+impl Inbound {
+    /// `application` has a single endpoint: the port of the local application.
+    pub(crate) fn new(
+        application: Arc<WorkerUpstream>,
+        reporter: LoadReporter,
+        requests_max: u32,
+        guard: Option<Guard>,
+    ) -> Inbound {
+        Inbound { application, reporter, requests_max, guard }
+    }
+
+    /// Returns the application.
+    pub(crate) fn application(&self) -> &Arc<WorkerUpstream> {
+        &self.application
+    }
+
+    /// Returns the application, unless callers have to prove their name.
+    pub(crate) fn without_guard(&self) -> Option<Arc<WorkerUpstream>> {
+        self.guard.is_none().then(|| Arc::clone(&self.application))
+    }
+
+    /// Verifies a caller, if callers need a certificate. One that is refused is disconnected.
+    pub(crate) async fn admit(&self, socket: Socket) -> io::Result<ClientStream> {
+        let Some(Guard { mesh, .. }) = &self.guard else { return Ok(ClientStream::Plain(socket)) };
+        // The port is a TCP port.
+        let Socket::Tcp(socket) = socket else { return Err(io::ErrorKind::Unsupported.into()) };
+        mesh.authenticate(socket).await.map(ClientStream::Mesh).map_err(|error| {
+            tracing::warn!(error = &error as &dyn std::error::Error, "refused a caller");
+            io::Error::other(error)
+        })
+    }
+
+    /// Answers one request.
+    pub(crate) async fn call(
+        &self,
+        client: &Client,
+        request: Box<Request<RequestBody>>,
+        report: &mut Report,
+    ) -> Response<ResponseBody> {
+        if let Some(guard) = &self.guard {
+            let caller = client.caller.as_deref().unwrap_or_default();
+            if let Err(refusal) = guard.intentions.check(caller, &CallView::of(&request)) {
+                let label = &self.application.upstream.label;
+                let service = label.strip_prefix(PREFIX).unwrap_or(label);
+                let text = format_args!("{caller} calling {service}: {refusal}");
+                return self.answer(Failure::Denied, AnswerForm::of(request.headers()), text);
+            }
+        }
+        if client.worker.application_ending.load(Relaxed) {
+            return self.refuse_closing(AnswerForm::of(request.headers()));
+        }
+        let bound = request.headers().get(BOUND_HEADER).and_then(load::read_bound);
+        let max = bound.unwrap_or(u32::MAX).min(self.requests_max);
+        let Some(serving) = self.reporter.begin_within(max) else {
+            return self.refuse(bound, max, AnswerForm::of(request.headers()));
+        };
+        report.serve(serving);
+        let mut response = forward_http::forward(&self.application, client, request, report).await;
+        let load = self.reporter.load();
+        // This request will have ended when the caller reads the header.
+        let load = Load { in_flight: load.in_flight.saturating_sub(1), ..load };
+        load::report(&mut response, load);
+        response
+    }
+
+    fn refuse_closing(&self, form: AnswerForm) -> Response<ResponseBody> {
+        let text = format_args!("calling {}: the application is shutting down", self.application.upstream.label);
+        let mut response = self.answer(Failure::Closing, form, text);
+        Undelivered::Closing.mark(&mut response);
+        response
+    }
+
+    fn refuse(&self, bound: Option<u32>, max: u32, form: AnswerForm) -> Response<ResponseBody> {
+        let service = &self.application.upstream.label;
+        let text = format_args!("calling {service}: limit of {max} concurrent requests reached");
+        // A caller that states a bound reads the headers, whatever it calls.
+        let form = if bound.is_some() { AnswerForm::Http } else { form };
+        let mut response = self.answer(Failure::Overloaded, form, text);
+        if let Some(bound) = bound {
+            response.headers_mut().insert(BOUND_HEADER, HeaderValue::from(bound));
+        }
+        Undelivered::Overloaded.mark(&mut response);
+        load::report(&mut response, self.reporter.load());
+        response
+    }
+
+    fn answer(&self, failure: Failure, form: AnswerForm, text: impl Display) -> Response<ResponseBody> {
+        self.application.counters().failed(failure);
+        failure.answer(form, text)
+    }
+}

@@ -1,0 +1,157 @@
+//! The shared outbound port: selects the service by Host header, absolute URI or `CONNECT` target.
+//!
+//! An application uses it with `http_proxy=http://127.0.0.1:9100`. Each worker parses a name once and caches the
+//! result. Called by `accept`.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+use bytes::Bytes;
+use callboard::http::UpgradedStream;
+use http::header::HOST;
+use http::{Method, Request, Response, StatusCode};
+use parking_lot::Mutex;
+
+use super::route::{self, RouteError};
+use crate::clients::connection::ConnectionKind;
+use crate::forward::answer::AnswerForm;
+use crate::forward::failure::Failure;
+use crate::forward::flow::Flow;
+use crate::forward::request_body::RequestBody;
+use crate::forward::response_body::ResponseBody;
+use crate::forward::{http as forward_http, tcp, tunnel};
+use crate::ports::socket::Socket;
+use crate::telemetry::report::Report;
+use crate::upstreams::directory::{Directory, OpenError};
+use crate::upstreams::upstream::WorkerUpstream;
+use crate::workers::worker::Client;
+
+/// Cached names per worker. A full cache is cleared, which only costs parsing time.
+const NAMES_MAX: usize = 4_096;
+
+/// One worker's part of the shared outbound port.
+pub(crate) struct Outbound {
+    directory: Arc<Directory>,
+    domain: String,
+    worker: usize,
+    names: Mutex<HashMap<Box<[u8]>, Arc<WorkerUpstream>>>,
+}
+
+/// Why no upstream was found for a request.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum FindError {
+    #[error(transparent)]
+    Route(#[from] RouteError),
+    #[error(transparent)]
+    Open(#[from] OpenError),
+}
+
+impl FindError {
+    /// Counts the request, and builds its answer.
+    pub(crate) fn answer(self, client: &Client, form: AnswerForm) -> Response<ResponseBody> {
+        let failure = self.failure();
+        client.worker.counters.failed(failure);
+        failure.answer(form, self)
+    }
+
+    fn failure(&self) -> Failure {
+        match self {
+            FindError::Route(RouteError::Missing { .. }) => Failure::BadRequest,
+            FindError::Route(_) => Failure::NoRoute,
+            FindError::Open(_) => Failure::TooManyServices,
+        }
+    }
+}
+
+impl Outbound {
+    /// Creates the part of worker number `worker`.
+    pub(crate) fn new(directory: Arc<Directory>, domain: String, worker: usize) -> Outbound {
+        Outbound { directory, domain, worker, names: Mutex::new(HashMap::new()) }
+    }
+
+    /// Finds the upstream that a request names.
+    pub(crate) fn find(&self, request: &Request<RequestBody>) -> Result<Arc<WorkerUpstream>, FindError> {
+        let authority = match request.uri().authority() {
+            Some(authority) => authority.as_str().as_bytes(),
+            None => request.headers().get(HOST).map_or(&b""[..], |host| host.as_bytes()),
+        };
+        if let Some(local) = self.names.lock().get(authority)
+            && !local.upstream.is_retired()
+        {
+            return Ok(Arc::clone(local));
+        }
+        let route = route::route(&String::from_utf8_lossy(authority), &self.domain)?;
+        let local = self.directory.local(&route, self.worker)?;
+        let mut names = self.names.lock();
+        if names.len() >= NAMES_MAX {
+            names.clear();
+        }
+        names.insert(authority.into(), Arc::clone(&local));
+        Ok(local)
+    }
+
+    /// Removes closed upstreams from the cache, and closes connections to removed instances.
+    pub(crate) fn close_stale_connections(&self) {
+        let mut names = self.names.lock();
+        names.retain(|_, local| !local.upstream.is_retired());
+        for local in names.values() {
+            local.close_stale_connections();
+        }
+    }
+}
+
+/// Answers one request for the upstream that it names.
+pub(crate) async fn call(
+    local: &Arc<WorkerUpstream>,
+    client: &Client,
+    request: Box<Request<RequestBody>>,
+    report: &Report,
+) -> Response<ResponseBody> {
+    local.upstream.touch(client.worker.ticks.load(Relaxed));
+    local.wait_until_discovered().await;
+    if request.method() == Method::CONNECT {
+        return connect(Arc::clone(local), client, request, report).await;
+    }
+    forward_http::forward(local, client, request, report).await
+}
+
+/// Opens a tunnel to an instance. It connects before it answers, so that the client learns of a failure.
+async fn connect(
+    local: Arc<WorkerUpstream>,
+    client: &Client,
+    mut request: Box<Request<RequestBody>>,
+    report: &Report,
+) -> Response<ResponseBody> {
+    let hash = local.upstream.hash_of_client(client.address);
+    let (server, mut picked) = match tcp::Attempts::new(&local, hash).connect().await {
+        Ok(connected) => connected,
+        Err(error) => {
+            let failure = error.failure();
+            local.counters().failed(failure);
+            return failure.answer(AnswerForm::of(request.headers()), error);
+        }
+    };
+    report.tries(picked.member());
+    let waiting = hyper::upgrade::on(&mut *request);
+    let state = client.worker.connections.add(ConnectionKind::Other);
+    client.worker.tasks.spawn(async move {
+        match waiting.await {
+            Ok(client) => {
+                local.counters().tunnels.fetch_add(1, Relaxed);
+                let server = match server {
+                    Socket::Tcp(server) => UpgradedStream::Tcp(server, Bytes::new()),
+                    server => UpgradedStream::Other(Box::pin(server)),
+                };
+                let flow = Flow::new(&state, local.counters());
+                flow.watch(&mut picked, tunnel::join(client, server, &flow)).await;
+            }
+            Err(error) => {
+                tracing::debug!(error = &error as &dyn std::error::Error, "the client did not complete the tunnel");
+            }
+        }
+    });
+    let mut response = Response::new(ResponseBody::text(Bytes::new()));
+    *response.status_mut() = StatusCode::OK;
+    response
+}

@@ -1,0 +1,8 @@
+//! What the sidecar records about calls: metrics, the access log, spans and ejections.
+
+pub(crate) mod access_log;
+pub(crate) mod ejection_log;
+pub(crate) mod metrics;
+pub(crate) mod record;
+pub(crate) mod report;
+pub(crate) mod spans;

@@ -1,0 +1,213 @@
+//! Follows one HTTP request from its arrival to its end, and then counts and logs it, however it ends.
+//!
+//! `accept` begins a [`Report`]. The future of the request holds it, and then the body of the response. When a client
+//! abandons its request, hyper drops whichever holds it.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use callboard::call::{ResponseClassifier, is_grpc};
+use callboard::catalog::Member;
+use callboard::http::find_header;
+use callboard::load::Serving;
+use http::{HeaderMap, HeaderName, Response, StatusCode};
+use parking_lot::Mutex;
+
+use super::access_log::AccessLog;
+use super::record::{CallOutcome, Ending, Record, Subject};
+use crate::forward::failure::Failure;
+use crate::forward::trace::{Parent, Span};
+use crate::upstreams::upstream::WorkerUpstream;
+use crate::workers::worker::Client;
+
+/// The header with the kind of failure. Only answers of a sidecar itself have it.
+pub(crate) const ERROR_HEADER: HeaderName = HeaderName::from_static("x-callboard-error");
+/// The header or trailer with the status of a gRPC call.
+pub(crate) const GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
+/// The header with the text of a failure for gRPC clients.
+pub(crate) const GRPC_MESSAGE: HeaderName = HeaderName::from_static("grpc-message");
+
+/// One request. It is counted and logged when this is dropped.
+pub(crate) struct Report {
+    /// None if the request names no service.
+    service: Option<Arc<WorkerUpstream>>,
+    log: Option<(Arc<AccessLog>, Record)>,
+    /// The trace that the request belongs to.
+    pub(crate) trace: Option<Parent>,
+    /// The instance of the latest attempt; only kept for the log.
+    tried: Mutex<Option<Arc<Member>>>,
+    /// Counts the request at the inbound port.
+    serving: Option<Serving>,
+    /// None until there is a response.
+    status: Option<StatusCode>,
+    /// None until it is known, which for gRPC is at the end of the response.
+    outcome: Option<CallOutcome>,
+    grpc_status: Option<u16>,
+    failure: Option<(Failure, Bytes)>,
+    bytes: u64,
+    complete: bool,
+    broken: bool,
+}
+
+impl Report {
+    /// Begins the report of a request. `subject` is only called if requests are logged.
+    #[inline]
+    pub(crate) fn begin(
+        client: &Client,
+        service: Option<Arc<WorkerUpstream>>,
+        subject: impl FnOnce() -> Subject,
+    ) -> Box<Report> {
+        let log = &client.worker.log;
+        let log = log.is_on().then(|| (Arc::clone(log), Record::new(client.address, client.caller.clone(), subject())));
+        Box::new(Report {
+            service,
+            log,
+            trace: None,
+            tried: Mutex::new(None),
+            serving: None,
+            status: None,
+            outcome: None,
+            grpc_status: None,
+            failure: None,
+            bytes: 0,
+            complete: false,
+            broken: false,
+        })
+    }
+
+    /// Counts and logs a request whose head hyper could not parse, and has answered itself.
+    pub(crate) fn malformed(client: &Client, service: Option<Arc<WorkerUpstream>>, error: &hyper::Error) {
+        match &service {
+            Some(service) => service.counters().failed(Failure::BadRequest),
+            None => client.worker.counters.failed(Failure::BadRequest),
+        }
+        let text = error.to_string();
+        let mut report = Report::begin(client, service, || Subject::Malformed);
+        report.status = Some(match error.is_parse_too_large() {
+            // Only its text tells the two limits apart.
+            true if text.contains("URI") => StatusCode::URI_TOO_LONG,
+            true => StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE,
+            false => StatusCode::BAD_REQUEST,
+        });
+        (report.outcome, report.complete) = (Some(Failure::BadRequest.outcome()), true);
+        report.failure = Some((Failure::BadRequest, text.into()));
+    }
+
+    /// Finds or starts the trace of the request, and begins a span if it is sampled.
+    #[inline]
+    pub(crate) fn join_trace(&mut self, headers: &mut HeaderMap, share: Option<u8>) {
+        self.trace = Parent::of(headers, share);
+        if let (Some((log, record)), Some(trace)) = (&mut self.log, &mut self.trace)
+            && log.spans.is_some()
+        {
+            record.span = Span::begin(trace, headers);
+        }
+    }
+
+    /// Notes the instance of an attempt.
+    #[inline]
+    pub(crate) fn tries(&self, instance: &Arc<Member>) {
+        if self.log.is_some() {
+            *self.tried.lock() = Some(Arc::clone(instance));
+        }
+    }
+
+    /// Counts the request at the inbound port until it ends.
+    pub(crate) fn serve(&mut self, serving: Serving) {
+        self.serving = Some(serving);
+    }
+
+    /// Reads the head of the response. `own` are the outcome and the text of a failure that this sidecar answers.
+    #[inline]
+    pub(crate) fn respond<B>(&mut self, response: &Response<B>, own: Option<(CallOutcome, Bytes)>) {
+        let (headers, (own, text)) = (response.headers(), own.unzip());
+        self.status = Some(response.status());
+        self.outcome = own.or_else(|| ResponseClassifier::Http.head(response).map(CallOutcome::from));
+        if let (Some(serving), Some(_)) = (&mut self.serving, own) {
+            serving.fail();
+        }
+        if self.log.is_none() {
+            return;
+        }
+        if is_grpc(headers) {
+            self.grpc_status = grpc_status(headers);
+        }
+        if let Some(failure) = find_header(headers, &ERROR_HEADER).and_then(|name| Failure::named(name.as_bytes())) {
+            let message = headers.get(GRPC_MESSAGE).map(|text| Bytes::copy_from_slice(text.as_bytes()));
+            self.failure = Some((failure, message.or(text).unwrap_or_default()));
+        }
+    }
+
+    /// Counts bytes of the response body.
+    #[inline]
+    pub(crate) fn sent(&mut self, bytes: u64) {
+        self.bytes += bytes;
+    }
+
+    /// Notes the end of the response body, with its trailers if it has any.
+    #[inline]
+    pub(crate) fn ended(&mut self, trailers: Option<&HeaderMap>) {
+        self.complete = !self.broken;
+        if self.outcome.is_none() {
+            self.outcome = ResponseClassifier::Grpc.end(trailers).map(CallOutcome::from);
+            self.grpc_status = trailers.and_then(grpc_status);
+        }
+    }
+
+    /// Notes that the response body broke or stood still.
+    #[cold]
+    pub(crate) fn broke(&mut self, failure: Failure, text: String) {
+        self.broken = true;
+        if self.outcome != Some(CallOutcome::Failure) {
+            self.outcome = Some(failure.outcome());
+        }
+        self.failure.get_or_insert((failure, text.into()));
+    }
+
+    /// Ends the report. `answered_by` is the id and the address of the instance that answered.
+    #[inline]
+    pub(crate) fn finish(&mut self, answered_by: Option<(&str, &str)>) {
+        let (service, outcome) = (self.service.take(), self.outcome.unwrap_or(CallOutcome::Unanswered));
+        if let Some(service) = &service {
+            service.counters().ended(outcome);
+            if self.status.is_none() {
+                service.counters().failed(Failure::Cancelled);
+            }
+        }
+        if let (Some(serving), CallOutcome::Failure) = (&mut self.serving, outcome) {
+            serving.fail();
+        }
+        let Some((log, mut record)) = self.log.take() else { return };
+        record.trace = self.trace.take();
+        if self.outcome.is_none() {
+            let text = Bytes::from_static(b"the client's connection or stream ended before the response did");
+            self.failure = Some((Failure::Cancelled, text));
+        }
+        let tried = self.tried.get_mut().as_ref().map(|member| member.endpoint());
+        let reason = self.failure.as_ref().map(|(failure, text)| (failure.name(), String::from_utf8_lossy(text)));
+        let ending = Ending {
+            service: service.as_ref().map_or("-", |service| &service.upstream.label),
+            instance: answered_by.or_else(|| tried.map(|endpoint| (endpoint.id(), endpoint.authority()))),
+            outcome,
+            status: Some(self.status.unwrap_or_else(|| Failure::Cancelled.status())),
+            grpc_status: self.grpc_status,
+            failure: reason.as_ref().map(|(kind, text)| (*kind, &**text)),
+            bytes: self.bytes,
+            bytes_out: None,
+            complete: self.complete,
+        };
+        log.end(record, &ending);
+    }
+}
+
+impl Drop for Report {
+    #[inline]
+    fn drop(&mut self) {
+        // Does nothing a second time.
+        self.finish(None);
+    }
+}
+
+fn grpc_status(headers: &HeaderMap) -> Option<u16> {
+    headers.get(GRPC_STATUS)?.to_str().ok()?.parse().ok()
+}

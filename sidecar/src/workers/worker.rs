@@ -1,0 +1,89 @@
+//! One worker: a thread with a runtime of its own, and the state that its connections and requests share.
+//!
+//! Nothing on the path of a request crosses to another worker. `accept` runs it.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+
+use tokio::sync::Semaphore;
+use tokio_util::task::TaskTracker;
+
+use crate::clients::connection::{ConnectionState, ConnectionTracker};
+use crate::config::Timeouts;
+use crate::telemetry::access_log::AccessLog;
+use crate::telemetry::metrics::WorkerCounters;
+
+/// The steps of a shutdown.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum ShutdownPhase {
+    /// Not accepting connections yet.
+    Starting,
+    /// Serving.
+    Serving,
+    /// Serving; every answer asks its client to close the connection.
+    Draining,
+    /// No new connections; requests in flight finish.
+    Closing,
+    /// The remaining connections are closed.
+    Aborting,
+}
+
+/// One worker.
+pub(crate) struct Worker {
+    /// Its metrics.
+    pub(crate) counters: WorkerCounters,
+    /// Its client connections.
+    pub(crate) connections: ConnectionTracker,
+    /// Its tasks: connections and tunnels.
+    pub(crate) tasks: TaskTracker,
+    /// Sweeps since the start, used as a coarse clock.
+    pub(crate) ticks: AtomicU64,
+    /// One permit for each connection that may be open, shared by all workers.
+    pub(crate) permits: Arc<Semaphore>,
+    /// Whether answers ask their clients to close the connection.
+    pub(crate) draining: AtomicBool,
+    /// Whether the sidecar has told the application to end, so that the inbound port delivers no further requests.
+    pub(crate) application_ending: AtomicBool,
+    /// Whether another process accepts the connections.
+    pub(crate) replaced: AtomicBool,
+    /// The access log, shared by all workers.
+    pub(crate) log: Arc<AccessLog>,
+    /// Whether traces are started, and which percentage of them is sampled.
+    pub(crate) trace_sample: Option<u8>,
+}
+
+/// The client connection of a request.
+pub(crate) struct Client {
+    /// The client's address.
+    pub(crate) address: IpAddr,
+    /// The service that calls, if it has proved its name.
+    pub(crate) caller: Option<Arc<str>>,
+    /// The worker that serves it.
+    pub(crate) worker: Arc<Worker>,
+    /// The state of the connection.
+    pub(crate) state: Arc<ConnectionState>,
+}
+
+impl Worker {
+    /// Builds a worker; it does nothing before [`Worker::run`].
+    pub(crate) fn new(
+        timeouts: &Timeouts,
+        permits: Arc<Semaphore>,
+        log: Arc<AccessLog>,
+        trace_sample: Option<u8>,
+    ) -> Worker {
+        Worker {
+            counters: WorkerCounters::default(),
+            connections: ConnectionTracker::new(timeouts.request_header, timeouts.idle),
+            tasks: TaskTracker::new(),
+            ticks: AtomicU64::new(0),
+            permits,
+            draining: AtomicBool::new(false),
+            application_ending: AtomicBool::new(false),
+            replaced: AtomicBool::new(false),
+            log,
+            trace_sample,
+        }
+    }
+}
