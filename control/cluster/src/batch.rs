@@ -2,12 +2,11 @@
 //!
 //! A few entries are in flight at once; while they are written to disk, the next batch collects. A single writer
 //! therefore waits for one disk write, and many concurrent writers share one. A single server has one entry in flight,
-//! because one thread writes and applies them: that of the log, or for a lone writer that of this task.
+//! because it waits for no other server.
 
-use callboard_consensus::run_inline;
 use callboard_registry::{Command, Outcome};
+use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use futures_util::{FutureExt as _, StreamExt as _};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::acl::Secret;
@@ -21,8 +20,6 @@ const BATCH_MAX: usize = 512;
 const ENTRY_MAX: usize = 2 << 20;
 /// The most entries in flight in a cluster.
 const IN_FLIGHT_MAX: usize = 4;
-/// After this many commands in a row that came alone, there is taken to be one writer.
-const LONE_AFTER: u32 = 8;
 /// The most commands that wait for a batch; further senders wait for room.
 pub(crate) const QUEUE_MAX: usize = 4096;
 
@@ -38,7 +35,7 @@ pub(crate) struct Proposal {
 pub(crate) async fn run(forwarder: Forwarder, mut queue: mpsc::Receiver<Proposal>) {
     // In this task: a task for each entry would wake another thread.
     let mut in_flight = FuturesUnordered::new();
-    let (mut is_busy, mut came_alone) = (false, 0_u32);
+    let mut is_busy = false;
     loop {
         let mut collected = Vec::new();
         let has_room = in_flight.is_empty() || in_flight.len() < IN_FLIGHT_MAX && !forwarder.is_alone();
@@ -57,12 +54,7 @@ pub(crate) async fn run(forwarder: Forwarder, mut queue: mpsc::Receiver<Proposal
             collected.extend(std::iter::from_fn(|| queue.try_recv().ok()).take(room));
         }
         is_busy = collected.len() > 1;
-        came_alone = if is_busy || !in_flight.is_empty() { 0 } else { came_alone.saturating_add(1) };
         in_flight.push(process_by_token(&forwarder, collected));
-        if came_alone > LONE_AFTER && forwarder.is_alone() {
-            // An entry that is not done by then stays in flight.
-            run_inline(|| in_flight.next().now_or_never().is_some());
-        }
     }
 }
 

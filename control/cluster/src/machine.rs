@@ -6,11 +6,11 @@
 use std::collections::BTreeSet;
 use std::io::{Error, ErrorKind, Read, Result};
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::{Arc, Once};
+use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use callboard_consensus::machine::CheckpointWriter;
-use callboard_consensus::{Committed, Machine, before_long_work};
+use callboard_consensus::{Committed, Machine, long_work};
 use callboard_registry::{ChangedTopics, Command, Outcome, Refusal, Registry};
 use tracing::error;
 
@@ -115,13 +115,11 @@ fn apply_all(
 
 impl Machine for RegistryMachine {
     fn apply(&mut self, entries: &[Committed<'_>]) -> Result<Vec<Vec<u8>>> {
-        let announced = Once::new();
-        let apply = |registry: &mut Registry, command: Command, changed: &mut ChangedTopics| {
-            if may_take_long(&command) {
-                announced.call_once(before_long_work);
-            }
-            registry.apply(command, changed)
-        };
+        let apply =
+            |registry: &mut Registry, command: Command, changed: &mut ChangedTopics| match may_take_long(&command) {
+                true => long_work(|| registry.apply(command, changed)),
+                false => registry.apply(command, changed),
+            };
         let (answers, changed) = apply_all(&mut self.registry, entries, &self.outcomes, apply)?;
         if !changed.is_empty() {
             // Lock delays start before readers can see that the locks are free.

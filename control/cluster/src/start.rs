@@ -101,7 +101,7 @@ impl Cluster {
         }
         let forwarder = Forwarder::new(raft.clone(), client, outcomes, leader_wait, feed);
         let (proposals, received) = mpsc::channel(batch::QUEUE_MAX);
-        callboard_consensus::spawn(batch::run(forwarder.clone(), received));
+        tokio::spawn(batch::run(forwarder.clone(), received));
         let status = raft.subscribe_changes();
         lock_delays.record_while_leading(status.clone());
         let shared = Arc::new(Shared {

@@ -16,7 +16,6 @@
 //! | [`offline`] | converts or truncates the log of a stopped node |
 //! | `abstention` | when a restarted or damaged node must not vote |
 //! | `timers` | heartbeats and election timeouts, only while they are needed |
-//! | `inline`, `runtime` | runs the engine's tasks one after the other on one thread |
 //! | `recover` | new members for a cluster that lost its majority |
 //! | `observer` | a node that keeps no log |
 //! | `published_status` | what others read of the status |
@@ -37,8 +36,8 @@ mod error;
 pub mod folder;
 #[cfg(feature = "testing")]
 pub mod fuzz;
-mod inline;
 mod log;
+mod long_work;
 pub mod machine;
 mod maintenance;
 mod membership;
@@ -50,7 +49,6 @@ mod published_status;
 mod quorum;
 pub mod raft;
 mod recover;
-mod runtime;
 mod start;
 mod state;
 mod status;
@@ -61,7 +59,7 @@ mod types;
 pub use checkpoint_transfer::{CheckpointReader, CheckpointReceiver};
 pub use data_dir::OUTDATED;
 pub use error::Error;
-pub use inline::{JoinError, JoinHandle, before_long_work, run_inline, spawn};
+pub use long_work::long_work;
 pub use machine::{Committed, Machine};
 pub use options::{Bootstrap, Options};
 pub use raft::{Barrier, Proposed, Raft};

@@ -20,7 +20,6 @@ use crate::checkpoint::CheckpointStore;
 use crate::data_dir::DataDir;
 use crate::error::Error;
 use crate::folder::{Folder, SystemFolder, unblock};
-use crate::inline;
 use crate::log::cache::Limit;
 use crate::log::{Inspected, LogStore, Loss};
 use crate::machine::Machine;
@@ -137,8 +136,8 @@ pub(crate) async fn run(
                 published,
                 gone,
             };
-            let timers = inline::spawn(timers::run(engine.clone(), Arc::clone(&options), quiet.clone()));
-            inline::spawn_observer(async move {
+            let timers = tokio::spawn(timers::run(engine.clone(), Arc::clone(&options), quiet.clone()));
+            tokio::spawn(async move {
                 maintenance.run().await;
                 // Its handle would keep the engine running.
                 timers.abort();

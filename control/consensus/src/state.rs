@@ -16,8 +16,8 @@ use parking_lot::Mutex;
 
 use crate::checkpoint::{Checkpoint, CheckpointStore, Snapshot};
 use crate::folder::unblock;
-use crate::inline::before_long_work;
 use crate::log::cache::weight;
+use crate::long_work::long_work;
 use crate::machine::{CheckpointWriter, Committed, Machine};
 use crate::types::{Entry, LogId, Membership, Meta, Types};
 
@@ -109,14 +109,15 @@ impl State {
                 proposals.push(Committed { log_index: id.index(), term: id.committed_leader_id().term, data: &data.0 });
             }
         }
-        if bytes > LONG_WORK_BYTES {
-            before_long_work();
-        }
+        let apply = || match bytes > LONG_WORK_BYTES {
+            true => long_work(|| machine.apply(&proposals)),
+            false => machine.apply(&proposals),
+        };
         // The engine would wait forever for an answer from a task that panicked, so a panic becomes an error, which
         // stops it.
         let mut answers = match proposals.is_empty() {
             true => Vec::new(),
-            false => catch_unwind(AssertUnwindSafe(|| machine.apply(&proposals)))
+            false => catch_unwind(AssertUnwindSafe(apply))
                 .unwrap_or_else(|_| Err(io::Error::other("the machine panicked while applying")))?,
         };
         if answers.len() != proposals.len() {

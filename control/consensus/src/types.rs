@@ -27,7 +27,7 @@ openraft::declare_raft_types!(
         R = Vec<u8>,
         NodeId = u64,
         Node = openraft::BasicNode,
-        AsyncRuntime = crate::runtime::Runtime,
+        AsyncRuntime = openraft::impls::TokioRuntime,
 );
 
 pub(crate) type LogId = openraft::alias::LogIdOf<Types>;

@@ -3,22 +3,15 @@
 //! It takes the queued appends, up to a limit, writes them as one record with one sync, and then reports them durable, in
 //! order. The first write error is final: every later write gets the same error, because a disk that failed once may have
 //! dropped earlier writes. Used by `store` only.
-//!
-//! At the only voter a durable entry is committed, so the thread also runs the tasks that apply and answer it.
-//!
-//! Within [`crate::run_inline`], an append to a fast disk is written by the calling worker of the runtime. That worker may
-//! be the only one that is awake, so the thread watches such writes, and wakes another worker when one takes long.
 
 use std::io;
 use std::ops::{ControlFlow, Range};
-use std::sync::{Arc, Weak};
-use std::task::{Context, Poll, Wake, Waker};
-use std::thread::{self, Thread};
+use std::sync::Arc;
+use std::thread;
 use std::time::Duration;
 
 use openraft::storage::IOFlushed;
 use parking_lot::Mutex;
-use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 use tracing::error;
@@ -27,17 +20,12 @@ use super::cache::{LogCache, weight};
 use super::files::Files;
 use super::index::{Index, View};
 use crate::folder::{Folder, unblock};
-use crate::inline::{is_inline, then_run_woken};
 use crate::types::{Entry, LogId, Types, Vote};
 
 /// The maximum number of queued commands; further writers wait.
 const QUEUE_MAX: usize = 1024;
 /// The approximate number of bytes in one record, so that no sync takes long.
 const GROUP_BYTES_MAX: usize = 1 << 20;
-/// An append is written inline only if writes have lately taken less than this.
-const INLINE_WRITE_MAX: Duration = Duration::from_millis(2);
-/// How often the thread looks at inline writes, and how long it waits for one.
-const WATCH: Duration = Duration::from_millis(10);
 
 /// Receives the result when a command is durable.
 pub(super) type Done = oneshot::Sender<io::Result<()>>;
@@ -68,8 +56,6 @@ pub(super) struct Disk {
     index: Arc<Mutex<Index>>,
     queue: mpsc::Sender<Write>,
     writing: WritingSince,
-    /// Shared with the thread; `None` if appends are never written inline.
-    writer: Option<Weak<Mutex<Writer>>>,
 }
 
 /// When the present write began; `None` between writes.
@@ -81,28 +67,12 @@ impl Disk {
         let (queue, commands) = mpsc::channel(QUEUE_MAX);
         let (folder, index) = (Arc::clone(&files.folder), Arc::clone(&files.index));
         let (salt, writing) = (files.manifest.salt, WritingSince::default());
-        let mut disk = Self { folder, salt, index, queue, writing: Arc::clone(&writing), writer: None };
-        let writer = Writer {
-            files,
-            cache,
-            commands,
-            next: None,
-            failure: None,
-            writing,
-            usual_time: Duration::ZERO,
-            watch: Watch::Off,
-        };
-        if disk.folder.latency().is_some() {
-            drop(tokio::spawn(writer.run_as_task()));
-            return Ok(disk);
+        let writer = Writer { files, cache, commands, next: None, failure: None, writing: Arc::clone(&writing) };
+        match folder.latency() {
+            Some(_) => drop(tokio::spawn(writer.run_as_task())),
+            None => drop(thread::Builder::new().name("callboard-log".into()).spawn(|| writer.run_as_thread())?),
         }
-        let writer = Arc::new(Mutex::new(writer));
-        let runtime =
-            Handle::try_current().ok().filter(|runtime| runtime.runtime_flavor() == RuntimeFlavor::MultiThread);
-        let has_other_workers = runtime.as_ref().is_some_and(|runtime| runtime.metrics().num_workers() > 1);
-        disk.writer = has_other_workers.then(|| Arc::downgrade(&writer));
-        thread::Builder::new().name("callboard-log".into()).spawn(move || run(&writer, runtime.as_ref()))?;
-        Ok(disk)
+        Ok(Self { folder, salt, index, queue, writing })
     }
 
     /// How long the present write has been running; zero between writes.
@@ -113,20 +83,6 @@ impl Disk {
     /// Queues a write, waiting while the queue is full.
     pub(super) async fn write(&self, write: Write) -> io::Result<()> {
         self.queue.send(write).await.map_err(|_| closed())
-    }
-
-    /// As [`Self::write`] for an append, which may be written inline.
-    pub(super) async fn append(&self, append: Write) -> io::Result<()> {
-        if is_inline()
-            && let Some(writer) = self.writer.as_ref().and_then(Weak::upgrade)
-            && let Some(mut writer) = writer.try_lock()
-            && writer.begin_inline()
-        {
-            // Only closing ends the thread.
-            let _ = writer.execute_timed(append);
-            return Ok(());
-        }
-        self.write(append).await
     }
 
     /// Queues a write and waits until it is durable.
@@ -156,87 +112,20 @@ struct Writer {
     next: Option<Write>,
     failure: Option<io::Error>,
     writing: WritingSince,
-    /// A moving average of the time of writes.
-    usual_time: Duration,
-    watch: Watch,
-}
-
-/// Whether the thread watches inline writes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Watch {
-    /// It sleeps until the next command.
-    Off,
-    /// It is to begin with the next command.
-    Wanted,
-    /// It looks again within [`WATCH`], and goes on only if it is wanted by then.
-    On { is_wanted: bool },
-}
-
-/// The thread.
-fn run(writer: &Mutex<Writer>, runtime: Option<&Handle>) {
-    let _in_runtime = runtime.map(Handle::enter);
-    let waker = Waker::from(Arc::new(Unpark(thread::current())));
-    loop {
-        let Some(mut writer) = writer.try_lock_for(WATCH) else {
-            // Any new task wakes a worker, which then serves the sockets and timers.
-            drop(runtime.map(|runtime| runtime.spawn(async {})));
-            continue;
-        };
-        while let Poll::Ready(write) = writer.poll_next(&waker) {
-            let is_alone = runtime.is_some() && writer.files.manifest.has_peers != Some(true);
-            let flow = match write {
-                Some(append @ Write::Append(..)) if is_alone => then_run_woken(|| writer.execute_timed(append)),
-                Some(write) => writer.execute_timed(write),
-                None => ControlFlow::Break(()),
-            };
-            if flow.is_break() {
-                writer.commands.close();
-                return;
-            }
-        }
-        let watches = matches!(writer.watch, Watch::Wanted | Watch::On { is_wanted: true });
-        writer.watch = if watches { Watch::On { is_wanted: false } } else { Watch::Off };
-        drop(writer);
-        if watches { thread::park_timeout(WATCH) } else { thread::park() }
-    }
-}
-
-struct Unpark(Thread);
-
-impl Wake for Unpark {
-    fn wake(self: Arc<Self>) {
-        self.0.unpark();
-    }
 }
 
 impl Writer {
-    fn poll_next(&mut self, waker: &Waker) -> Poll<Option<Write>> {
-        match self.next.take() {
-            Some(write) => Poll::Ready(Some(write)),
-            None => self.commands.poll_recv(&mut Context::from_waker(waker)),
+    /// A thread of its own, so that a disk that hangs keeps neither the runtime nor the process from ending.
+    fn run_as_thread(mut self) {
+        while let Some(write) = self.next.take().or_else(|| self.commands.blocking_recv()) {
+            *self.writing.lock() = Some(Instant::now());
+            if self.execute(write).is_break() {
+                return;
+            }
         }
     }
 
-    /// Returns whether an append may be written inline now. If only the watch is missing, the next one may.
-    fn begin_inline(&mut self) -> bool {
-        let is_idle = self.next.is_none() && self.commands.is_empty() && !self.commands.is_closed();
-        if !is_idle || self.usual_time > INLINE_WRITE_MAX {
-            return false;
-        }
-        let is_watched = matches!(self.watch, Watch::On { .. });
-        self.watch = if is_watched { Watch::On { is_wanted: true } } else { Watch::Wanted };
-        is_watched
-    }
-
-    fn execute_timed(&mut self, write: Write) -> ControlFlow<()> {
-        let begun = Instant::now();
-        *self.writing.lock() = Some(begun);
-        let flow = self.execute(write);
-        self.usual_time = (self.usual_time * 7 + begun.elapsed()) / 8;
-        flow
-    }
-
-    /// What the thread does, for a folder that does not block.
+    /// The same loop for a simulated directory, whose calls do not block.
     async fn run_as_task(mut self) {
         loop {
             let next = if self.next.is_some() { self.next.take() } else { self.commands.recv().await };

@@ -203,7 +203,7 @@ impl RaftLogStorage<Types> for LogStore {
         };
         let entries: Vec<Entry> = entries.into_iter().collect();
         self.cache.lock().append(entries.iter().cloned());
-        disk.append(Write::Append(entries, self.committed(), callback)).await
+        disk.write(Write::Append(entries, self.committed(), callback)).await
     }
 
     async fn truncate_after(&mut self, last_log_id: Option<LogId>) -> Result<(), io::Error> {

@@ -1,4 +1,4 @@
-//! Proposals that run inline: they are durable like others, and a disk that hangs does not stop the runtime.
+//! A disk that hangs does not stop the runtime, and no write is acknowledged before its sync.
 
 #![allow(clippy::unwrap_used, reason = "a test may stop at what should not happen")]
 
@@ -10,10 +10,8 @@ use std::time::Duration;
 use std::{fs, io, thread};
 
 use callboard_consensus::folder::{File, Folder};
-use callboard_consensus::machine::CheckpointWriter;
-use callboard_consensus::{Committed, Machine, Options, Raft, run_inline};
+use callboard_consensus::{Options, Raft};
 use common::{Journal, numbers, options, start};
-use futures_util::FutureExt as _;
 
 /// Holds up the first sync on a worker of the runtime until its sender is dropped.
 type Gate = Arc<Mutex<Option<mpsc::Receiver<()>>>>;
@@ -76,20 +74,8 @@ impl File for Gated<fs::File> {
     }
 }
 
-async fn propose_inline(raft: &Raft, line: u32) {
-    let (mut proposal, mut done) = (std::pin::pin!(raft.propose(line.to_string().into_bytes())), None);
-    run_inline(|| {
-        done = proposal.as_mut().now_or_never();
-        done.is_some()
-    });
-    match done {
-        Some(done) => done.unwrap(),
-        None => proposal.await.unwrap(),
-    };
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn timers_go_on_while_an_inline_write_hangs_and_no_write_is_lost() {
+async fn timers_go_on_while_a_write_hangs_and_no_write_is_lost() {
     let (dir, gate) = (tempfile::tempdir().unwrap(), Gate::default());
     let folder = Arc::new(Gated(dir.path().to_owned(), gate.clone()));
     let options = Options { folder: Some(folder), ..options(dir.path()) };
@@ -101,9 +87,7 @@ async fn timers_go_on_while_an_inline_write_hangs_and_no_write_is_lost() {
         async move {
             let mut count = 0;
             while gate.lock().unwrap().is_some() {
-                // A timer wakes the worker that serves the timers, and leaves the other asleep.
-                tokio::time::sleep(Duration::from_millis(1)).await;
-                propose_inline(&raft, count).await;
+                raft.propose(count.to_string().into_bytes()).await.unwrap();
                 count += 1;
             }
             count
@@ -118,31 +102,4 @@ async fn timers_go_on_while_an_inline_write_hangs_and_no_write_is_lost() {
     let count = writer.await.unwrap();
     raft.shutdown().await;
     assert_eq!(start(dir.path()).await.1.lines(), numbers(0..count));
-}
-
-/// Answers with the name of the thread that applies an entry.
-struct ThreadNames;
-
-impl Machine for ThreadNames {
-    fn apply(&mut self, entries: &[Committed<'_>]) -> io::Result<Vec<Vec<u8>>> {
-        Ok(vec![thread::current().name().unwrap().into(); entries.len()])
-    }
-
-    fn checkpoint(&self) -> CheckpointWriter {
-        Box::new(|_| Ok(()))
-    }
-
-    fn restore(&mut self, _: &mut dyn io::Read) -> io::Result<()> {
-        Ok(())
-    }
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn the_only_voter_applies_entries_on_the_thread_that_wrote_them() {
-    let dir = tempfile::tempdir().unwrap();
-    let raft = Raft::start(options(dir.path()), ThreadNames, None).await.unwrap();
-    // A worker that is still running the engine when a write ends goes on with it.
-    let applied = async { while raft.propose(Vec::new()).await.unwrap().answer != b"callboard-log" {} };
-    tokio::time::timeout(Duration::from_secs(30), applied).await.unwrap();
-    raft.shutdown().await;
 }
