@@ -1,5 +1,5 @@
-//! A single server answers a burst of registrations before its local state has them. After a kill it still knows them all:
-//! otherwise it would remove them from the catalog as strangers.
+//! A single server is killed during a burst of registrations. Afterwards its local state has all that it acknowledged:
+//! otherwise it would remove them from the catalog.
 
 use std::sync::Mutex;
 use std::thread;

@@ -150,7 +150,7 @@ impl Cluster {
     }
 
     /// No other node can replace the only voter as leader, so its state is always current once it is ready.
-    pub fn is_sole_leader(&self) -> bool {
+    pub(crate) fn is_sole_leader(&self) -> bool {
         let status = self.status.borrow();
         status.ready && status.is_only_voter()
     }

@@ -4,7 +4,7 @@ use callboard_cluster::identity::CONSUL_SERVICE;
 use callboard_proto::check::CheckOwner;
 use callboard_proto::instance::STARTED_META;
 use callboard_proto::{Instance, InstanceId, NodeName};
-use callboard_registry::{Command, Registry};
+use callboard_registry::Registry;
 
 use super::entry::{Entry, Key, Registered, Writer, is_of_agent};
 
@@ -25,16 +25,6 @@ pub(super) fn registered_on(registry: &Registry, node: &NodeName) -> Vec<(Key, E
         .map(|instance| (Key::Service(instance.id.clone()), entry(Some(instance.clone()), of_agent(&instance.id))));
     let checks = of_agent(&InstanceId::none()).into_iter();
     services.chain(checks.map(|check| (Key::Check(check.id.clone()), entry(None, vec![check])))).collect()
-}
-
-/// Whether a command registers only a service that the registry lacks and its checks, which [`registered_on`] would find.
-pub(super) fn is_new_service(command: &Command, registry: &Registry) -> bool {
-    let Command::Register(registration) = command else { return false };
-    registration.instance.as_ref().is_some_and(|instance| {
-        may_be_of_agent(instance)
-            && registration.checks.iter().all(|new| new.check.instance == instance.id && is_of_agent(&new.check))
-            && registry.instance(&registration.node.name, instance.id.as_str()).is_none()
-    })
 }
 
 fn may_be_of_agent(instance: &Instance) -> bool {

@@ -23,7 +23,8 @@ pub(super) struct Attempt {
     /// Whether it deregisters them.
     pub(super) removes: bool,
     pub(super) writer: Writer,
-    /// For a burst, in place of keys: it registers services that are created after this index.
+    /// In place of keys: it registers the services that are created after this index. Only release 0.3.0 writes it, for a
+    /// burst of registrations.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) after: Option<Index>,
 }
@@ -44,10 +45,5 @@ impl Attempt {
             _ => return None,
         };
         Some(Attempt { keys, removes, writer: writer.clone(), after: None })
-    }
-
-    /// The attempt of a burst that begins after an index.
-    pub(super) fn of_burst(after: Index, writer: &Writer) -> Attempt {
-        Attempt { keys: Vec::new(), removes: false, writer: writer.clone(), after: Some(after) }
     }
 }

@@ -1,14 +1,13 @@
 //! The handle of the local state: clients' writes go through it to the registry.
 //!
 //! With a leader, a write is stored here once the registry has it. Without one, it is stored for `sync`, which writes it
-//! as soon as there is a leader. Both refuse what does not fit the state. The services of a `burst` are stored shortly after
-//! their clients were answered.
+//! as soon as there is a leader. Both refuse what does not fit the state.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use callboard_cluster::acl::{Acl, Secret};
 use callboard_cluster::identity::Identity;
@@ -18,28 +17,26 @@ use callboard_proto::api::query::Consistency;
 use callboard_proto::text::Text;
 use callboard_proto::{CheckId, Instance, InstanceId};
 use callboard_registry::{ChangedTopics, Command, Outcome, Refusal, Registry};
+use futures_util::FutureExt as _;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, RwLock};
+use tokio::task::JoinError;
 use tracing::{debug, warn};
 
-use super::adopt::{is_new_service, registered_on};
+use super::adopt::registered_on;
 use super::attempt::{Attempt, AttemptId};
-use super::burst::{Admission, Burst, STORE_INTERVAL};
 use super::effect::{Effect, added, after};
 use super::entries::Entries;
 use super::entry::{Entry, Key, Registered, Writer, same_check, same_service};
 use super::files::Files;
 use super::journal::Survives;
 use super::record::Record;
-use super::run_to_end::RunToEnd;
 
 /// How long a leader must have been silent before a client is answered without it.
 const SILENCE_MAX: Duration = Duration::from_secs(3);
 /// How often a waiting write checks for that.
 const LOOK_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The pause after the entries of a burst could not be stored.
-const STORE_RETRY: Duration = Duration::from_secs(5);
 /// How long a leaving node waits for running writes.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// How the leader's answer begins when a token lacks a permission.
@@ -74,13 +71,6 @@ pub struct Folder {
     pub outdated: bool,
 }
 
-/// How the beginning of a write is recorded.
-#[derive(Clone, Copy)]
-enum Begun {
-    Alone(AttemptId),
-    InBurst,
-}
-
 /// The handle; clones share one state.
 #[derive(Clone)]
 pub struct LocalState {
@@ -104,7 +94,6 @@ pub(super) struct Shared {
     pub(super) killed: bool,
     /// Writes that were under way when the agent was killed, until the registry is known.
     interrupted: Mutex<BTreeMap<AttemptId, Attempt>>,
-    burst: Mutex<Burst>,
     /// Whether the local state lacks entries that the registry may have.
     pub(super) incomplete: AtomicBool,
     /// Wakes `sync`.
@@ -156,7 +145,6 @@ impl LocalState {
             ahead: AtomicBool::new(true),
             killed,
             interrupted: Mutex::new(interrupted),
-            burst: Mutex::default(),
             incomplete: AtomicBool::new(incomplete),
             wake: Notify::new(),
         };
@@ -217,10 +205,8 @@ impl LocalState {
                     Err(error) => return answer.take().then_some(Err(error)),
                 };
                 let done = local.write_to_registry(&writer, &command, &answer, &mut begun).await;
-                match begun {
-                    Some(Begun::Alone(id)) => local.end(id),
-                    Some(Begun::InBurst) => local.shared.burst.lock().leave(),
-                    None => {}
+                if let Some(id) = begun {
+                    local.end(id);
                 }
                 done
             }
@@ -237,54 +223,12 @@ impl LocalState {
 
     /// Records that a write begins, for the case that the agent is killed before its end is stored.
     /// After a power failure, an interrupted registration may be removed again.
-    async fn begin(&self, writer: &Writer, command: &Command) -> Result<Option<Begun>, WriteError> {
+    async fn begin(&self, writer: &Writer, command: &Command) -> Result<Option<AttemptId>, WriteError> {
         let Some(files) = &self.shared.files else { return Ok(None) };
-        if self.may_join_burst(command) {
-            match self.shared.burst.lock().admit(writer, Instant::now()) {
-                Admission::Joined => return Ok(Some(Begun::InBurst)),
-                Admission::Begin => drop(tokio::spawn(self.clone().store_burst(writer.clone()))),
-                Admission::Alone => {}
-            }
-        }
         let Some(attempt) = Attempt::of(command, writer) else { return Ok(None) };
         let id = AttemptId::random();
         files.journal.append(vec![Record::Begin(id, attempt)], Survives::Kill).await?;
-        Ok(Some(Begun::Alone(id)))
-    }
-
-    /// A start takes over only services of which it has no entry.
-    fn may_join_burst(&self, command: &Command) -> bool {
-        let Shared { cluster, entries, .. } = &*self.shared;
-        let is_unknown = |id: &InstanceId| entries.lock().get(&Key::Service(id.clone())).is_none();
-        let Command::Register(registration) = command else { return false };
-        cluster.is_sole_leader()
-            && registration.instance.as_ref().is_some_and(|instance| is_unknown(&instance.id))
-            && is_new_service(command, &cluster.registry())
-    }
-
-    /// Stores the attempt of a burst, and then its entries until it ends.
-    async fn store_burst(self, writer: Writer) {
-        let Shared { cluster, files: Some(files), burst, .. } = &*self.shared else { return };
-        let (id, attempt) = (AttemptId::random(), Attempt::of_burst(cluster.registry().index(), &writer));
-        let mut stored = files.journal.append(vec![Record::Begin(id, attempt)], Survives::PowerFailure).await;
-        if stored.is_ok() {
-            *burst.lock() = Burst::Open { writer: Some(writer), running: 0, unstored: Vec::new() };
-        }
-        let mut keys = Vec::new();
-        loop {
-            if let Err(error) = &stored {
-                warn!(
-                    error = error as &dyn std::error::Error,
-                    "could not store new services in the local state; retrying"
-                );
-                // Further registrations store themselves, and report the error.
-                burst.lock().fail(keys);
-            }
-            tokio::time::sleep(if stored.is_ok() { STORE_INTERVAL } else { STORE_RETRY }).await;
-            let Some(unstored) = burst.lock().take() else { return self.end(id) };
-            keys = unstored;
-            stored = self.store_with(&keys, None).await;
-        }
+        Ok(Some(id))
     }
 
     /// Records that a write has ended. If that is lost, the next start compares entries needlessly.
@@ -300,7 +244,7 @@ impl LocalState {
         writer: &Writer,
         command: &Command,
         answer: &Answer,
-        begun: &mut Option<Begun>,
+        begun: &mut Option<AttemptId>,
     ) -> Option<Result<Written, WriteError>> {
         // With what the registry has lost: the command may add to it.
         let before = self.view();
@@ -326,14 +270,7 @@ impl LocalState {
         };
         // The states are freed before the wait for the disk.
         drop((before, registry));
-        let ended = match *begun {
-            Some(Begun::InBurst) if is_added => {
-                self.shared.burst.lock().add(changed);
-                return Some(Ok(Written::Registry));
-            }
-            Some(Begun::Alone(id)) if !changed.is_empty() => begun.take().and(Some(Record::End(id))),
-            _ => None,
-        };
+        let ended = begun.take_if(|_| !changed.is_empty()).map(Record::End);
         Some(self.store_with(&changed, ended).await.map(|()| Written::Registry).map_err(WriteError::from))
     }
 
@@ -396,13 +333,20 @@ impl LocalState {
         };
         let answer = Answer(Arc::default());
         let (shared, write) = (self.shared.clone(), write(answer.clone()));
-        let mut task = RunToEnd::new(async move {
+        // In a task, so that the write reaches its end even if the client leaves.
+        let task = tokio::spawn(async move {
             let done = write.await;
             if done.is_none() {
                 shared.unsettled.fetch_sub(1, Ordering::AcqRel);
             }
             drop(turn);
             done
+        });
+        let mut task = task.map(|joined| match joined.map_err(JoinError::try_into_panic) {
+            Ok(done) => done,
+            Err(Ok(panic)) => std::panic::resume_unwind(panic),
+            // The runtime is stopping.
+            Err(Err(_)) => None,
         });
         tokio::select! {
             biased;

@@ -5,12 +5,11 @@
 //! writes again what is missing there, and removes what this agent does not know at the times of `full_sync`. `entries`
 //! takes its rows from the registry and computes the commands that bring the registry in line; `files` stores them
 //! in a `journal` of `record`s; `adopt` fills them from a data folder of an earlier release, and `attempt` tells
-//! what to compare after a kill, also for a whole `burst`. `handle` connects these parts, and keeps writes for later while
+//! what to compare after a kill. `handle` connects these parts, and keeps writes for later while
 //! there is no leader.
 
 mod adopt;
 mod attempt;
-mod burst;
 mod effect;
 mod entries;
 mod entry;
@@ -20,7 +19,6 @@ mod handle;
 mod journal;
 mod record;
 mod row_addresses;
-mod run_to_end;
 mod sync;
 #[cfg(test)]
 mod tests;

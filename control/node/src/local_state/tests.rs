@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use callboard_cluster::identity::{alive_check, server_instance};
 use callboard_proto::api::check::NewCheck;
@@ -15,9 +15,8 @@ use callboard_registry::{
 };
 use proptest::prelude::*;
 
-use super::adopt::{is_new_service, registered_on};
+use super::adopt::registered_on;
 use super::attempt::Attempt;
-use super::burst::{Admission, BEGIN_WITHIN, Burst};
 use super::effect::{Effect, added, after};
 use super::entries::Entries;
 use super::entry::{Entry, Key, Registered, Writer};
@@ -512,37 +511,17 @@ fn an_interrupted_burst_takes_over_its_services_and_no_others() {
     let mut host = Host::new();
     apply(&mut host.registry, register(Some(instance(1, 80)), Vec::new(), false));
     let writer = Writer::Token("own".into());
-    let burst = Attempt::of_burst(host.registry.index(), &writer);
+    let burst =
+        Attempt { keys: Vec::new(), removes: false, writer: writer.clone(), after: Some(host.registry.index()) };
     let commands = [
         register(Some(instance(2, 80)), vec![check(2, 2, 10)], false),
         register_in_catalog(Some(instance(3, 80)), vec![check(3, 3, 10)]),
         register_as_application(Some(instance(4, 80)), Vec::new()),
         register(Some(instance(1, 81)), Vec::new(), false),
-        register(Some(instance(5, 80)), vec![check(0, 0, 10)], false),
     ];
-    assert_eq!(
-        commands.each_ref().map(|command| is_new_service(command, &host.registry)),
-        [true, false, false, false, false]
-    );
-    commands.into_iter().take(4).for_each(|command| drop(apply(&mut host.registry, command)));
+    commands.into_iter().for_each(|command| drop(apply(&mut host.registry, command)));
     let key = Key::Service(instance_id(2));
     assert_eq!(host.entries.take_over(&[burst], &host.registry), std::slice::from_ref(&key));
     let Some(Entry::Registered(entry)) = host.entries.get(&key) else { panic!("it is registered") };
     assert_eq!((&entry.writer, entry.checks.len()), (&writer, 1));
-}
-
-#[test]
-fn a_burst_lasts_until_all_its_services_are_stored() {
-    let (mut burst, start, keys) = (Burst::None, Instant::now(), vec![Key::Service(instance_id(1))]);
-    let admitted = [0, 1, 1, 1].map(|pauses| burst.admit(&Writer::Client, start + BEGIN_WITHIN * pauses));
-    assert_eq!(admitted, [Admission::Alone, Admission::Alone, Admission::Begin, Admission::Alone]);
-    burst = Burst::Open { writer: Some(Writer::Client), running: 0, unstored: Vec::new() };
-    assert_eq!([Writer::Client, Writer::Node].map(|by| burst.admit(&by, start)), [Admission::Joined, Admission::Alone]);
-    assert_eq!(burst.take(), Some(Vec::new()), "a registration is running");
-    burst.add(keys.clone());
-    burst.leave();
-    assert_eq!(burst.take(), Some(keys.clone()));
-    burst.fail(keys.clone());
-    assert_eq!(burst.admit(&Writer::Client, start), Admission::Alone, "the disk fails");
-    assert_eq!([burst.take(), burst.take()], [Some(keys), None]);
 }
