@@ -2,11 +2,9 @@
 //!
 //! The prober sleeps while no pick needs results, and the next pick wakes it. Used by `probe_pool`.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed, Ordering::SeqCst};
-use std::task::Waker;
 
-use arc_swap::ArcSwapOption;
+use tokio::sync::Notify;
 
 /// Counts picks, on its own cache lines: every pick writes it.
 #[derive(Debug, Default)]
@@ -15,7 +13,7 @@ pub(super) struct ProbeDemand {
     picks: AtomicU64,
     asleep: AtomicBool,
     employed: AtomicBool,
-    waker: ArcSwapOption<Waker>,
+    woken: Notify,
 }
 
 impl ProbeDemand {
@@ -38,17 +36,17 @@ impl ProbeDemand {
 
     /// Registers the caller as the one prober, to be woken by the first pick after [`Self::sleep`]. False when there is
     /// one.
-    pub(super) fn employ(&self, waker: &Waker) -> bool {
-        let vacant = !self.employed.swap(true, SeqCst);
-        if vacant {
-            self.waker.store(Some(Arc::new(waker.clone())));
-        }
-        vacant
+    pub(super) fn employ(&self) -> bool {
+        !self.employed.swap(true, SeqCst)
+    }
+
+    /// Waits for the first pick after [`Self::sleep`].
+    pub(super) async fn woken(&self) {
+        self.woken.notified().await;
     }
 
     /// Removes the prober.
     pub(super) fn dismiss(&self) {
-        self.waker.store(None);
         self.asleep.store(false, SeqCst);
         self.employed.store(false, SeqCst);
     }
@@ -65,10 +63,8 @@ impl ProbeDemand {
 
     #[cold]
     fn wake(&self) {
-        if self.asleep.swap(false, SeqCst)
-            && let Some(waker) = &*self.waker.load()
-        {
-            waker.wake_by_ref();
+        if self.asleep.swap(false, SeqCst) {
+            self.woken.notify_one();
         }
     }
 }

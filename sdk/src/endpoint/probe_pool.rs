@@ -10,7 +10,6 @@
 
 use std::array::from_fn;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
-use std::task::Waker;
 
 use super::probe_demand::ProbeDemand;
 use super::probe_result::{AGE_MAX, FLIGHT_MAX, PLACES_MAX, POSITIONS_MAX, ProbeResult, Rank, USES_MAX, decode};
@@ -358,8 +357,13 @@ impl ProbePool {
 
     /// Registers the caller as the one prober of the pool, to be woken by the first pick after [`Self::sleep`]. False
     /// when there is one.
-    pub(crate) fn employ(&self, waker: &Waker) -> bool {
-        self.demand.employ(waker)
+    pub(crate) fn employ(&self) -> bool {
+        self.demand.employ()
+    }
+
+    /// Waits for the first pick after [`Self::sleep`].
+    pub(crate) async fn woken(&self) {
+        self.demand.woken().await;
     }
 
     /// Removes the prober.

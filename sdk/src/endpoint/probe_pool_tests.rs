@@ -1,6 +1,8 @@
 //! The pool of probe results by example.
 
+use std::pin::pin;
 use std::sync::Arc;
+use std::task::{Context, Waker};
 use std::time::Duration;
 
 use proptest::prelude::*;
@@ -133,23 +135,18 @@ fn endpoints_that_are_not_allowed_are_skipped() {
 
 #[test]
 fn the_first_pick_after_a_sleep_wakes() {
-    struct Count(AtomicU32);
-    impl std::task::Wake for Count {
-        fn wake(self: Arc<Self>) {
-            self.0.fetch_add(1, Relaxed);
-        }
-    }
     let fleet = Fleet::new(1);
-    let count = Arc::new(Count(AtomicU32::new(0)));
-    assert!(fleet.pool.employ(&Waker::from(Arc::clone(&count))));
-    assert!(!fleet.pool.employ(Waker::noop()), "a pool has one prober");
+    assert!(fleet.pool.employ());
+    assert!(!fleet.pool.employ(), "a pool has one prober");
     fleet.take();
     assert!(!fleet.pool.sleep(0), "there was a pick");
     assert!(fleet.pool.sleep(1));
     (0..5).for_each(|_| assert!(fleet.take().is_none()));
-    assert_eq!(count.0.load(Relaxed), 1);
+    let is_woken = || pin!(fleet.pool.woken()).poll(&mut Context::from_waker(Waker::noop())).is_ready();
+    assert!(is_woken());
+    assert!(!is_woken(), "only the first pick wakes");
     fleet.pool.dismiss();
-    assert!(fleet.pool.employ(Waker::noop()));
+    assert!(fleet.pool.employ());
 }
 
 /// What [`ProbePool`] says of itself, word by word; `result` with the uses left of each, 0 for a place without a usable.

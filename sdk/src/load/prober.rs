@@ -10,11 +10,9 @@ use std::collections::HashMap;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
-use std::task::{Wake, Waker};
 use std::time::Duration;
 
 use tokio::net::UdpSocket;
-use tokio::sync::Notify;
 use tokio::time::Instant;
 use tracing::debug;
 
@@ -55,7 +53,6 @@ pub struct Prober {
     settings: ProberSettings,
     budget: Arc<ProbeBudget>,
     schedule: Schedule,
-    woken: Arc<ProbeWaker>,
     sockets: [Option<UdpSocket>; 2],
     waiting: Vec<Option<Waiting>>,
     unanswered: HashMap<usize, u32>,
@@ -71,15 +68,6 @@ struct Waiting {
     until: Instant,
 }
 
-#[derive(Debug, Default)]
-struct ProbeWaker(Notify);
-
-impl Wake for ProbeWaker {
-    fn wake(self: Arc<Self>) {
-        self.0.notify_one();
-    }
-}
-
 impl Prober {
     /// Builds the prober of a balancer's service; none when its policy needs no probes, or the service already has a
     /// prober.
@@ -87,8 +75,7 @@ impl Prober {
     pub fn new(balancer: Balancer, settings: ProberSettings, budget: Arc<ProbeBudget>) -> Option<Self> {
         let Policy::Prequal { probes } = *balancer.policy() else { return None };
         let replies = Arc::clone(balancer.snapshot().probe_pool());
-        let woken = Arc::<ProbeWaker>::default();
-        if !replies.employ(&Waker::from(Arc::clone(&woken))) {
+        if !replies.employ() {
             return None;
         }
         Some(Self {
@@ -97,7 +84,6 @@ impl Prober {
             settings,
             budget,
             schedule: Schedule::new(probes),
-            woken,
             sockets: [None, None],
             waiting: (0..OUTSTANDING_MAX).map(|_| None).collect(),
             unanswered: HashMap::new(),
@@ -120,9 +106,8 @@ impl Prober {
                 Some(targets) => self.round(targets).await,
             };
             let pause = if idle { REST } else { ROUND };
-            let woken = Arc::clone(&self.woken);
             tokio::select! {
-                () = woken.0.notified(), if idle => {}
+                () = self.replies.woken(), if idle => {}
                 () = readable(&self.sockets) => self.receive(),
                 () = tokio::time::sleep(pause) => {}
             }
