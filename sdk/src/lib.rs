@@ -98,10 +98,7 @@ pub mod http {
     // Only for our own programs.
     #[doc(hidden)]
     pub use crate::{
-        net::{
-            Bounds, PooledConnection, Relay, SHORT_MAX, SendError, discard, find_header, has_header, parse_request,
-            poll_write_joined,
-        },
+        net::{Bounds, PooledConnection, SendError, discard, find_header, has_header, poll_write_joined},
         registry::{Transport, TransportSettings},
     };
 }

@@ -10,10 +10,10 @@ mod common;
 mod differences;
 #[path = "exchanges/proxies.rs"]
 mod proxies;
+#[path = "exchanges/sequences.rs"]
+mod sequences;
 #[path = "exchanges/table.rs"]
 mod table;
-#[path = "exchanges/takeover.rs"]
-mod takeover;
 
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! A read that a client repeats, whose response the node keeps, follows every change of data and of permissions.
+//! A read that a client repeats follows every change of data and of permissions.
 
 use callboard_tests::http::Reply;
 use serde_json::json;
@@ -13,7 +13,7 @@ const READS: [&str; 5] = [
     "/v1/catalog/services",
 ];
 
-/// Reads often enough for the response to be kept, and checks that it stays the same.
+/// Reads several times, and checks that the response stays the same.
 fn repeat(world: &World, token: &str, path: &str) -> Reply {
     let seen = |reply: &Reply| {
         let headers = ["x-consul-index", "x-consul-effective-consistency", "x-consul-results-filtered-by-acls"];

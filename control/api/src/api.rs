@@ -25,7 +25,6 @@ use tokio_util::sync::CancellationToken;
 
 use crate::change_stream::ChangeFeeds;
 use crate::gzip::GzipCache;
-use crate::kept_reads::KeptReads;
 use crate::last_answers::LastAnswers;
 use crate::limits::HttpLimits;
 use crate::reply::Failure;
@@ -93,7 +92,6 @@ pub struct Api {
     pub(crate) reload: Reload,
     pub(crate) stop: CancellationToken,
     pub(crate) answers: ResponseCache,
-    pub(crate) kept_reads: KeptReads,
     pub(crate) turns: Turns,
     pub(crate) last_answers: LastAnswers,
     pub(crate) feeds: ChangeFeeds,
@@ -127,7 +125,6 @@ impl Api {
             reload,
             stop,
             answers: ResponseCache::default(),
-            kept_reads: KeptReads::default(),
             turns: Turns::default(),
             last_answers: LastAnswers::default(),
             feeds: ChangeFeeds::default(),

@@ -16,14 +16,15 @@ use http::request::Parts;
 use http::uri::PathAndQuery;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, StatusCode};
 use http_body_util::BodyExt as _;
+use hyper::body::Incoming;
 use percent_encoding::percent_decode_str;
 
 use crate::catch_up::catch_up;
 use crate::relay::{AnsweredBy, answered_by, relay};
 use crate::reply::{self, Failure, Response};
 use crate::request::{Call, FromAgent};
-use crate::request_body::{Received, RequestBody};
-use crate::{Api, absent, browser_guard, change_stream, repeated_read, route_table, server_read, tenancy};
+use crate::request_body::RequestBody;
+use crate::{Api, absent, browser_guard, change_stream, route_table, server_read, tenancy};
 
 const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 /// The longest unread request body, in bytes, that is read to keep the connection usable.
@@ -39,7 +40,7 @@ pub(crate) struct Peer {
 }
 
 /// Answers a request.
-pub(crate) async fn handle(api: &Api, request: Request<Received>, peer: Peer) -> Response {
+pub(crate) async fn handle(api: &Api, request: Request<Incoming>, peer: Peer) -> Response {
     let started = Instant::now();
     let zips = crate::gzip::accepts(request.headers());
     let (parts, body) = request.into_parts();
@@ -92,14 +93,6 @@ async fn answer(
         return (None, with_common_headers(api, failure.into_response()));
     }
     let (method, target) = (parts.method, parts.uri.path_and_query().map_or("", PathAndQuery::as_str));
-    if method == Method::GET
-        && !accept_changes
-        && agent.is_none()
-        && let Some(read) = api.kept_reads.find(target, token.as_ref())
-        && let Some(response) = repeated_read::answer(api, &read, token.as_ref(), peer.address, started).await
-    {
-        return (Some(read.route), with_common_headers(api, response));
-    }
     let (target, cache_control) = (target.to_owned(), parts.headers.get(CACHE_CONTROL).cloned());
     let from = forwarded_for(&parts.headers).or(peer.address);
     // Headers and path refer to the connection's read buffer, which a blocked read must not keep in memory.
@@ -133,7 +126,6 @@ async fn answer(
                 let mut call = Call {
                     api,
                     route: entry.route.path,
-                    route_index: entry.place,
                     target: &target,
                     rest,
                     params,

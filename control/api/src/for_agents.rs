@@ -19,7 +19,6 @@ use hyper::body::Incoming;
 use crate::api::Api;
 use crate::reply::Failure;
 use crate::request::{Call, FromAgent};
-use crate::request_body::Received;
 use crate::{change_stream, dispatch};
 
 impl AccessControl for Api {
@@ -43,7 +42,6 @@ impl AccessControl for Api {
         let call = Call {
             api: self,
             route: "",
-            route_index: 0,
             target: "",
             rest: "",
             params: Params::parse("").map_err(|error| error.to_string())?,
@@ -82,8 +80,7 @@ impl AccessControl for Api {
                 head.extensions.insert(FromAgent(node));
             }
             let peer = dispatch::Peer { address: None, tls: false };
-            let (head, body) =
-                dispatch::handle(self, Request::from_parts(head, Received::Streamed(body)), peer).await.into_parts();
+            let (head, body) = dispatch::handle(self, Request::from_parts(head, body), peer).await.into_parts();
             let Ok(body) = body.collect().await;
             Response::from_parts(head, body.to_bytes())
         })

@@ -2,8 +2,7 @@
 //!
 //! A request passes `serve` (sockets), `dispatch` (path to route) and one handler below `handlers`. `route` is how a
 //! handler declares its paths, `route_table` lists them all and `openapi` describes them. `blocking_query` holds the one
-//! wait loop of all reads, and `change_stream` their form that does not end; `repeated_read` answers a read that
-//! is polled without its handler; `reply` chooses every status code. Handlers
+//! wait loop of all reads, and `change_stream` their form that does not end; `reply` chooses every status code. Handlers
 //! change state only by proposing a command. With access control, a client agent has the leader answer writes (`relay`), and servers check what it writes itself (`for_agents`).
 
 mod absent;
@@ -21,15 +20,12 @@ mod gzip;
 mod handlers;
 mod header_timer;
 mod input;
-mod kept_reads;
 mod last_answers;
 mod limits;
 mod openapi;
 mod question;
-mod read_ahead;
 mod read_headers;
 mod relay;
-mod repeated_read;
 mod reply;
 mod request;
 mod request_body;
@@ -41,7 +37,6 @@ mod route_table;
 mod row_filter;
 mod serve;
 mod server_read;
-mod short_exchange;
 mod tenancy;
 mod timestamp;
 mod turns;

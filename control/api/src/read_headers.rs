@@ -31,7 +31,7 @@ pub(crate) fn stamp(response: &mut Response, index: Index, view: &View, options:
 }
 
 /// Sets the headers that describe the contact with the leader.
-pub(crate) fn stamp_contact(headers: &mut HeaderMap, view: &View) {
+fn stamp_contact(headers: &mut HeaderMap, view: &View) {
     let last_contact = view.last_contact.as_millis() as u64;
     headers.insert(KNOWN_LEADER, if view.known_leader { TRUE } else { FALSE });
     headers.insert(LAST_CONTACT, if last_contact == 0 { ZERO } else { HeaderValue::from(last_contact) });

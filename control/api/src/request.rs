@@ -20,7 +20,7 @@ use hyper::body::Incoming;
 
 use crate::api::Api;
 use crate::reply::Failure;
-use crate::request_body::{Received, RequestBody};
+use crate::request_body::RequestBody;
 
 /// The longest pause between two pieces of a body.
 const BODY_IDLE_MAX: Duration = Duration::from_secs(30);
@@ -32,8 +32,6 @@ pub(crate) struct Call<'a> {
     pub(crate) api: &'a Api,
     /// The path of the route.
     pub(crate) route: &'static str,
-    /// The index of the route in the metrics.
-    pub(crate) route_index: usize,
     /// The path and the query as received.
     pub(crate) target: &'a str,
     /// The part of the path after the route's prefix, decoded.
@@ -160,11 +158,8 @@ impl Call<'_> {
         if let Some(length) = sent.length().filter(|length| *length > max as u64) {
             return Err(too_large(Some(length), max));
         }
-        let whole = match sent.ask() {
-            Received::Whole(bytes) => std::mem::take(bytes),
-            // Boxed, so that other requests have a small state.
-            Received::Streamed(stream) => Box::pin(collect(stream, max)).await?,
-        };
+        // Boxed, so that other requests have a small state.
+        let whole = Box::pin(collect(sent.ask(), max)).await?;
         self.body = None;
         Ok(whole)
     }

@@ -5,7 +5,6 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use callboard::http::discard;
 use http::Version;
 use http::header::{CONTENT_LENGTH, EXPECT};
@@ -20,16 +19,9 @@ const REFUSED_MAX: Duration = Duration::from_millis(500);
 /// The most rejected connections that stay open at a time.
 static REFUSED: Semaphore = Semaphore::const_new(64);
 
-/// A request body, as its connection delivers it.
-pub(crate) enum Received {
-    /// It came together with the head.
-    Whole(Bytes),
-    Streamed(Incoming),
-}
-
 /// The unread part of a request body.
 pub(crate) struct RequestBody {
-    body: Received,
+    body: Incoming,
     /// The announced length, in bytes.
     length: Option<u64>,
     /// With HTTP/2, a stream can end without its connection.
@@ -40,14 +32,9 @@ pub(crate) struct RequestBody {
 
 impl RequestBody {
     /// The body of a request; `None` if it has none.
-    pub(crate) fn of(body: Received, head: &Parts) -> Option<Self> {
-        match &body {
-            Received::Whole(bytes) if bytes.is_empty() => return None,
-            Received::Whole(bytes) => {
-                return Some(Self { length: Some(bytes.len() as u64), body, is_http1: true, waits: false });
-            }
-            Received::Streamed(stream) if stream.is_end_stream() => return None,
-            Received::Streamed(_) => {}
+    pub(crate) fn of(body: Incoming, head: &Parts) -> Option<Self> {
+        if body.is_end_stream() {
+            return None;
         }
         let length = head.headers.get(CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
         let (is_http1, waits) = (head.version <= Version::HTTP_11, head.headers.contains_key(EXPECT));
@@ -64,8 +51,8 @@ impl RequestBody {
         self.length.is_none_or(|length| length > most)
     }
 
-    /// The body. Reading a stream sends `100 Continue` if the client waits for it.
-    pub(crate) fn ask(&mut self) -> &mut Received {
+    /// The body. Reading it sends `100 Continue` if the client waits for it.
+    pub(crate) fn ask(&mut self) -> &mut Incoming {
         self.waits = false;
         &mut self.body
     }
@@ -73,7 +60,7 @@ impl RequestBody {
     /// Reads and discards the rest while the response is sent. The connection can be reused if the rest is short;
     /// otherwise hyper closes it.
     pub(crate) fn discard(self) {
-        let Self { body: Received::Streamed(body), is_http1, waits, .. } = self else { return };
+        let Self { body, is_http1, waits, .. } = self;
         if !is_http1 || waits || body.is_end_stream() {
             return;
         }

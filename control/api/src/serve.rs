@@ -4,26 +4,20 @@
 //! of a client can share one connection. Others use HTTP/1.1. With TLS, ALPN decides (RFC 7301).
 
 use std::convert::Infallible;
-use std::future::poll_fn;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr};
 use std::pin::pin;
 use std::sync::Arc;
-use std::task::{Poll, ready};
 use std::time::Duration;
 
-use bytes::Bytes;
 use callboard_cluster::client_connections::{ClientConnections, ConnectionPermit, CountedApart};
-use callboard_cluster::self_wake::absorb_self_wakes;
 use callboard_cluster::tls::Tls;
 use futures_util::FutureExt as _;
-use futures_util::future::{Either, MaybeDone};
 use http::Request;
 use hyper::body::Incoming;
 use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use parking_lot::Mutex;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
@@ -35,10 +29,7 @@ use tracing::{debug, warn};
 use crate::api::Api;
 use crate::dispatch::{Peer, handle};
 use crate::header_timer::{HeaderTimer, Requests};
-use crate::read_ahead::ReadAhead;
 use crate::reply::Response;
-use crate::request_body::Received;
-use crate::short_exchange;
 
 #[cfg(test)]
 mod tests;
@@ -146,7 +137,6 @@ async fn clear_caches(api: &Api) {
     loop {
         tokio::time::sleep(CACHE_LIFE).await;
         api.answers.clear();
-        api.kept_reads.clear();
         api.zipped.clear();
     }
 }
@@ -315,7 +305,7 @@ where
 async fn one_by_one<S, A>(
     stream: S,
     header_bytes_max: usize,
-    answer: impl Fn(Request<Received>) -> A,
+    answer: impl Fn(Request<Incoming>) -> A,
     stop: CancellationToken,
 ) -> io::Result<()>
 where
@@ -323,34 +313,17 @@ where
     A: Future<Output = Response>,
 {
     let requests = Requests::default();
-    let mut stream = HeaderTimer::new(stream, requests.clone(), HEADER_MAX);
-    let answer = |request| {
+    let stream = TokioIo::new(HeaderTimer::new(stream, requests.clone(), HEADER_MAX));
+    let service = service_fn(|request| {
         // Before the first poll: the connection is read again in between, which would start the timer for headers.
         requests.step();
-        answer(request).inspect(|_| requests.step())
-    };
-    let mut begun = pin!(MaybeDone::Gone);
-    let answer_whole = |request: Request<Bytes>| answer(request.map(Received::Whole));
-    let ahead = short_exchange::serve(&mut stream, header_bytes_max, answer_whole, begun.as_mut(), &stop).await?;
-    let begun = Mutex::new(Some(begun).filter(|begun| !matches!(**begun, MaybeDone::Gone)));
-    let service = service_fn(|request: Request<Incoming>| {
-        let response = match begun.lock().take() {
-            Some(mut begun) => Either::Left(poll_fn(move |context| {
-                ready!(begun.as_mut().poll(context));
-                Poll::Ready(begun.as_mut().take_output().expect("a response is taken once"))
-            })),
-            None => Either::Right(answer(request.map(Received::Streamed))),
-        };
-        response.map(Ok::<_, Infallible>)
+        answer(request).inspect(|_| requests.step()).map(Ok::<_, Infallible>)
     });
-    let stream = TokioIo::new(ReadAhead { ahead, stream });
-    // Boxed, so that other connections do not carry its state.
-    let mut connection =
-        Box::pin(http1::Builder::new().max_buf_size(header_bytes_max).serve_connection(stream, service));
+    let mut connection = pin!(http1::Builder::new().max_buf_size(header_bytes_max).serve_connection(stream, service));
     let served = tokio::select! {
-        // A request that was begun must be read before the shutdown.
+        // A request that has arrived must be read before the shutdown.
         biased;
-        result = absorb_self_wakes(connection.as_mut()) => result,
+        result = connection.as_mut() => result,
         () = stop.cancelled() => {
             connection.as_mut().graceful_shutdown();
             connection.await
@@ -371,7 +344,7 @@ where
     S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
 {
     let service = service_fn(|request: Request<Incoming>| {
-        let (api, request) = (api.clone(), request.map(Received::Streamed));
+        let api = api.clone();
         async move {
             let mut response = handle(&api, request, Peer { address: peer, tls: security == Security::Tls }).await;
             security.mark(&mut response);

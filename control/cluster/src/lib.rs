@@ -35,7 +35,6 @@ mod read_barrier;
 mod readers;
 mod recovery;
 mod rpc;
-pub mod self_wake;
 pub mod sockets;
 mod start;
 #[cfg(test)]

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::{Request, Response};
+use hyper::body::Incoming;
 use tokio::time::Instant;
 
 use super::classify::{ResponseClassifier, record_failure};
@@ -22,8 +23,7 @@ use crate::endpoint::{EndpointKey, Outcome};
 use crate::error::{Attempt, Cause, Reason};
 use crate::load::{self, Undelivered};
 use crate::net::{
-    Bounds, ConnectError, Pool, PooledConnection, Protocol, ReceivedBody, Relay, ReplayBody, RequestBody, Upload,
-    UploadStalled,
+    Bounds, ConnectError, Pool, PooledConnection, Protocol, ReplayBody, RequestBody, Upload, UploadStalled,
 };
 
 /// Learns the endpoint of each attempt when it begins.
@@ -32,7 +32,6 @@ pub(super) type AttemptObserver<'a> = &'a (dyn Fn(&Arc<Member>) + Sync);
 /// What all attempts of a call share.
 pub(super) struct AttemptSettings<'a, B> {
     pub(super) pool: &'a Pool<EndpointKey, B>,
-    pub(super) relay: &'a Relay<'a>,
     pub(super) observer: Option<AttemptObserver<'a>>,
     pub(super) bounds: Bounds,
     pub(super) classifier: ResponseClassifier,
@@ -90,7 +89,7 @@ pub(super) struct FailedAttempt<B> {
 
 /// A response, and what is needed to send its request again.
 pub(super) struct Sent<B> {
-    pub(super) response: Response<ReceivedBody>,
+    pub(super) response: Response<Incoming>,
     pub(super) connection: PooledConnection<EndpointKey, B>,
     pub(super) copy: Option<BoxedRequest<B>>,
     /// The request body, if it is streamed.
@@ -200,33 +199,12 @@ impl<B: RequestBody> AttemptSettings<'_, B> {
             }
             // An HTTP/2 server may refuse any request without having processed it.
             let refusable = self.follows_undelivered || connection.protocol() == Protocol::Http2;
-            let (short, is_reused) = (connection.encode_short(&sent, self.relay), connection.is_reused());
-            let (mut sent, copy) = match short {
-                // A short request is not consumed.
-                Some(_) => (None, Some(sent)),
-                None if self.repeatable || self.bounded || refusable => {
-                    let copy = clone_request(&sent);
-                    (Some(sent), copy)
-                }
-                None => (Some(sent), None),
-            };
-            let head = sent.as_ref().filter(|_| refusable && copy.is_none()).map(|sent| Box::new(clone_head(sent)));
-            let upload =
-                sent.as_mut().and_then(|sent| sent.body_mut().share(if refusable { self.body_max } else { 0 }));
+            let is_reused = connection.is_reused();
+            let copy = if self.repeatable || self.bounded || refusable { clone_request(&sent) } else { None };
+            let head = (refusable && copy.is_none()).then(|| Box::new(clone_head(&sent)));
+            let upload = sent.body_mut().share(if refusable { self.body_max } else { 0 });
             let result = {
-                let short = short.as_deref().zip(copy.as_ref().map(|copy| copy.extensions()));
-                let mut sending = pin!(async {
-                    match (sent, short) {
-                        (Some(mut sent), _) => {
-                            self.relay.complete(&mut sent);
-                            Ok(connection.send(*sent).await?.map(ReceivedBody::Streamed))
-                        }
-                        (None, Some((message, extensions))) => {
-                            connection.send_short(message, extensions, self.relay).await
-                        }
-                        (None, None) => unreachable!("a request is either short or sent as it is"),
-                    }
-                });
+                let mut sending = pin!(connection.send(*sent));
                 let mut waits_since = if is_reused { begun } else { Instant::now() };
                 loop {
                     let pause = self.response_timeout.map(|time| TimeLimit {

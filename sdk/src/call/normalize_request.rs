@@ -77,6 +77,7 @@ pub(super) fn clone_request<B>(request: &Request<ReplayBody<B>>) -> Option<Boxed
     *copy.uri_mut() = request.uri().clone();
     *copy.version_mut() = request.version();
     *copy.headers_mut() = request.headers().clone();
+    *copy.extensions_mut() = request.extensions().clone();
     Some(copy)
 }
 
@@ -87,6 +88,7 @@ pub(super) fn clone_head<B>(request: &Request<B>) -> Request<()> {
     *copy.uri_mut() = request.uri().clone();
     *copy.version_mut() = request.version();
     *copy.headers_mut() = request.headers().clone();
+    *copy.extensions_mut() = request.extensions().clone();
     copy
 }
 

@@ -16,15 +16,17 @@ use super::stats::CallStats;
 use super::upstream::CallTarget;
 use crate::balance::PickRequest;
 use crate::error::{CallError, Cause, Reason};
-use crate::net::{Protocol, Relay, ReplayBody, RequestBody, SHORT_MAX};
+use crate::net::{Protocol, ReplayBody, RequestBody};
 use crate::retry::{ATTEMPT, Advice, RetryBudget, is_retry};
+
+/// The maximum length of a body that is buffered because it is ready, in bytes.
+const READY_BODY_MAX: usize = 16 * 1024;
 
 /// A call that has not been sent yet.
 pub(super) struct PendingCall<'a, B> {
     pub(super) request: BoxedRequest<B>,
     /// The hash for consistent hashing.
     pub(super) hash: Option<u64>,
-    pub(super) relay: &'a Relay<'a>,
     pub(super) observer: Option<AttemptObserver<'a>>,
     pub(super) begun: Instant,
     pub(super) budget: &'a RetryBudget,
@@ -68,7 +70,7 @@ impl<'a, B: RequestBody> PendingCall<'a, B> {
         let may_keep = protocol == Protocol::Http1 && !request.body().is_end_stream();
         if may_keep
             && !request.headers().contains_key(EXPECT)
-            && let Err(error) = request.body_mut().keep_ready(SHORT_MAX.min(target.retry.body_max))
+            && let Err(error) = request.body_mut().keep_ready(READY_BODY_MAX.min(target.retry.body_max))
         {
             return Err(refuse(log, deadline, Reason::Request, error.into()));
         }
@@ -79,7 +81,6 @@ impl<'a, B: RequestBody> PendingCall<'a, B> {
         }
         let settings = AttemptSettings {
             pool: &target.upstream.pool,
-            relay: self.relay,
             observer: self.observer,
             bounds: target.bounds(),
             classifier: target.classifier,

@@ -6,9 +6,10 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
-use http::{HeaderMap, response};
+use http::HeaderMap;
 use http_body::{Body, Frame, SizeHint};
 use http_body_util::{BodyExt, Collected};
+use hyper::body::Incoming;
 
 use super::classify::ResponseClassifier;
 use super::limiter::Permit;
@@ -16,7 +17,7 @@ use crate::balance::PickGuard;
 use crate::catalog::Member;
 use crate::endpoint::{Endpoint, EndpointKey, Outcome};
 use crate::error::Error;
-use crate::net::{PooledConnection, ReceivedBody, RequestBody, Upload};
+use crate::net::{PooledConnection, RequestBody, Upload};
 
 /// What an error says was attempted.
 const READING: &str = "reading the body of a response";
@@ -28,7 +29,7 @@ pub struct ResponseBody<B: RequestBody>(Box<Parts<B>>);
 
 /// In a box, because a response is moved many times.
 struct Parts<B> {
-    incoming: ReceivedBody,
+    incoming: Incoming,
     connection: Option<PooledConnection<EndpointKey, B>>,
     picked: Option<PickGuard>,
     member: Arc<Member>,
@@ -43,7 +44,7 @@ struct Parts<B> {
 impl<B: RequestBody> ResponseBody<B> {
     /// `connection` is none when it cannot be reused after an upgrade, `classifier` when the headers were conclusive.
     pub(super) fn new(
-        incoming: ReceivedBody,
+        incoming: Incoming,
         connection: Option<PooledConnection<EndpointKey, B>>,
         picked: PickGuard,
         classifier: Option<ResponseClassifier>,
@@ -84,20 +85,6 @@ impl<B: RequestBody> ResponseBody<B> {
     #[must_use]
     pub fn endpoint(&self) -> &Endpoint {
         self.0.member.endpoint()
-    }
-
-    /// Takes the unread response as an HTTP/1.1 message, if that is short. The body has ended then.
-    #[doc(hidden)]
-    pub fn take_message(&mut self, head: &response::Parts) -> Option<Vec<u8>> {
-        let message = self.0.incoming.take_message(head)?;
-        self.0.finish();
-        Some(message)
-    }
-
-    /// Adds the headers to the head that [`crate::net::Relay::keeps_encoded`] has left out.
-    #[doc(hidden)]
-    pub fn decode(&mut self, head: &mut response::Parts) {
-        self.0.incoming.decode(head);
     }
 }
 

@@ -16,6 +16,7 @@ use std::time::Duration;
 use http::header::EXPECT;
 use http::{HeaderValue, Request, Response, StatusCode};
 use http_body::Body;
+use hyper::body::Incoming;
 
 use super::attempt::{AttemptResponse, AttemptSettings, FailedAttempt, Sent};
 use super::attempt_log::AttemptLog;
@@ -31,7 +32,7 @@ use crate::balance::PickGuard;
 use crate::catalog::Member;
 use crate::error::{Attempt, CallError, Cause, Reason};
 use crate::load::{self, BOUND_HEADER, LOAD_HEADER, Undelivered};
-use crate::net::{ReceivedBody, ReplayBody, RequestBody, has_header};
+use crate::net::{ReplayBody, RequestBody, has_header};
 use crate::retry::{ATTEMPT, Advice};
 
 /// If a server asks for a longer pause, its response is returned instead of a retry.
@@ -312,7 +313,7 @@ impl<B: RequestBody> RetryLoop<'_, B> {
     }
 
     /// Returns whether the policy repeats the request after a response, even if the request was delivered.
-    fn follows_response(&self, response: &Response<ReceivedBody>) -> bool {
+    fn follows_response(&self, response: &Response<Incoming>) -> bool {
         let (retry, headers) = (self.target.retry, response.headers());
         self.settings.repeatable
             && (retry.follows_answer(response.status().as_u16(), headers)

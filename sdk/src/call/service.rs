@@ -30,7 +30,7 @@ use super::upstream::{CallTarget, Upstream};
 use crate::balance::{Balancer, PickRequest, hash};
 use crate::endpoint::EndpointKey;
 use crate::error::{CallError, Error, Reason};
-use crate::net::{Pool, Relay, RequestBody};
+use crate::net::{Pool, RequestBody};
 use crate::retry::RetryBudget;
 use crate::route::CallView;
 
@@ -211,37 +211,24 @@ impl<B: RequestBody> HttpService<B> {
         request: Request<B>,
         hash: Option<u64>,
     ) -> impl Future<Output = Result<Response<ResponseBody<B>>, Box<CallError>>> {
-        self.send_boxed(boxed(request), hash, &Relay::NONE, None)
+        self.send_boxed(boxed(request), hash, None)
     }
 
-    /// Sends a request as [`Self::send_hashed`], for a proxy.
+    /// Sends a request as [`Self::send_hashed`], and reports the endpoint of each attempt when it begins.
     #[doc(hidden)]
-    pub fn relay(
+    pub fn send_observed(
         &self,
         request: Request<B>,
         hash: Option<u64>,
-        relay: &Relay<'_>,
-    ) -> impl Future<Output = Result<Response<ResponseBody<B>>, Box<CallError>>> {
-        self.send_boxed(boxed(request), hash, relay, None)
-    }
-
-    /// Sends a request as [`Self::relay`], and reports the endpoint of each attempt when it begins.
-    #[doc(hidden)]
-    pub fn relay_observed(
-        &self,
-        request: Request<B>,
-        hash: Option<u64>,
-        relay: &Relay<'_>,
         observer: AttemptObserver<'_>,
     ) -> impl Future<Output = Result<Response<ResponseBody<B>>, Box<CallError>>> {
-        self.send_boxed(boxed(request), hash, relay, Some(observer))
+        self.send_boxed(boxed(request), hash, Some(observer))
     }
 
     async fn send_boxed(
         &self,
         request: BoxedRequest<B>,
         hash: Option<u64>,
-        relay: &Relay<'_>,
         observer: Option<AttemptObserver<'_>>,
     ) -> Result<Response<ResponseBody<B>>, Box<CallError>> {
         let shared = &*self.shared;
@@ -251,7 +238,7 @@ impl<B: RequestBody> HttpService<B> {
         }
         let (budget, stats) = (&*shared.budget, &*shared.stats);
         let begun = Instant::now();
-        let call = PendingCall { request, hash, relay, observer, begun, budget, stats };
+        let call = PendingCall { request, hash, observer, begun, budget, stats };
         let result = match shared.rules.as_ref().and_then(|rules| rules.resolved()) {
             None => {
                 let target = shared.default_target();
@@ -335,10 +322,7 @@ impl<B: RequestBody> Shared<B> {
         target.breaker.connections_max = target.breaker.connections_max.min(connections);
         let mut response = call.prepare(&target)?.run().await?;
         if chosen.changes_response() {
-            let (mut head, mut body) = response.into_parts();
-            body.decode(&mut head);
-            chosen.change_response(&mut head.headers);
-            response = Response::from_parts(head, body);
+            chosen.change_response(response.headers_mut());
         }
         Ok(response)
     }

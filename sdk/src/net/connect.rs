@@ -85,12 +85,18 @@ pub(crate) async fn open(
     }
 }
 
+/// Sends requests on an HTTP/1.1 connection.
+pub(super) type Http1Sender<B> = http1::SendRequest<ReplayBody<B>>;
+
 /// Starts HTTP/1.1. A task drives the connection until it ends or its sender is dropped.
 pub(super) async fn http1<B: RequestBody>(
     stream: Stream,
+    authority: &str,
     count: ConnectionCount,
-) -> hyper::Result<http1::SendRequest<ReplayBody<B>>> {
-    let (sender, connection) = http1::Builder::new().max_buf_size(READ_BUFFER).handshake(TokioIo::new(stream)).await?;
+) -> Result<Http1Sender<B>, ConnectError> {
+    let handshake = http1::Builder::new().max_buf_size(READ_BUFFER).handshake(TokioIo::new(stream)).await;
+    let (sender, connection) =
+        handshake.map_err(|error| ConnectError::Handshake { authority: authority.to_owned(), source: error.into() })?;
     tasks::spawn(async move {
         // The pending request receives the error; the end of an idle connection needs no report.
         let _ = connection.with_upgrades().await;

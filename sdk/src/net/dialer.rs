@@ -13,7 +13,6 @@ use tokio::net::{TcpStream, UnixStream};
 use tokio::sync::mpsc;
 
 use super::address::UNIX;
-use super::resumed::Resumed;
 use super::small_write::poll_write_joined;
 #[cfg(feature = "tls")]
 use super::tls::Tls;
@@ -117,7 +116,6 @@ pub(crate) enum Stream {
     Tcp(TcpStream),
     Unix(UnixStream),
     Memory(DuplexStream),
-    Resumed(Box<Resumed<Stream>>),
     #[cfg(feature = "tls")]
     Tls(Box<tokio_rustls::client::TlsStream<TcpStream>>),
 }
@@ -131,7 +129,6 @@ impl Stream {
             Stream::Tcp(stream) => Pin::new(stream),
             Stream::Unix(stream) => Pin::new(stream),
             Stream::Memory(stream) => Pin::new(stream),
-            Stream::Resumed(stream) => Pin::new(stream),
             #[cfg(feature = "tls")]
             Stream::Tls(stream) => Pin::new(stream),
         }
@@ -162,7 +159,6 @@ impl AsyncWrite for Stream {
             Stream::Tcp(stream) => stream.is_write_vectored(),
             Stream::Unix(stream) => stream.is_write_vectored(),
             Stream::Memory(stream) => stream.is_write_vectored(),
-            Stream::Resumed(stream) => stream.is_write_vectored(),
             #[cfg(feature = "tls")]
             Stream::Tls(stream) => stream.is_write_vectored(),
         }

@@ -14,8 +14,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::connect::ConnectionCount;
-use super::http1_connection::Http1Connection;
+use super::connect::{ConnectionCount, Http1Sender};
 use super::pool_settings::{Bounds, Ping, PoolSettings};
 use super::shared_connections::SharedConnections;
 
@@ -54,13 +53,13 @@ struct KeyConnections<B> {
 }
 
 struct IdleConnection<B> {
-    sender: Http1Connection<B>,
+    sender: Http1Sender<B>,
     since: Instant,
 }
 
 /// The result of looking for an idle connection.
 pub(super) enum Reuse<B> {
-    Ready(Http1Connection<B>),
+    Ready(Http1Sender<B>),
     /// There are connections, but none is ready for a request yet.
     Busy,
     None,
@@ -124,7 +123,7 @@ impl<K: Copy + Eq + Hash, B> IdleConnections<K, B> {
         let mut keys = self.keys.lock();
         let Some(key) = keys.get_mut(&key) else { return Reuse::None };
         for position in (0..key.idle.len()).rev() {
-            let sender = &mut key.idle[position].sender;
+            let sender = &key.idle[position].sender;
             if sender.is_closed() {
                 key.idle.remove(position);
             } else if sender.is_ready() {
@@ -159,7 +158,7 @@ impl<K: Copy + Eq + Hash, B> IdleConnections<K, B> {
         let mut keys = self.keys.lock();
         let mut surplus = false;
         keys.retain(|_, key| {
-            key.idle.retain_mut(|idle| !idle.sender.is_closed() && now.duration_since(idle.since) < idle_timeout);
+            key.idle.retain(|idle| !idle.sender.is_closed() && now.duration_since(idle.since) < idle_timeout);
             surplus |= key.shared.as_ref().is_some_and(|shared| shared.sweep());
             !key.idle.is_empty() || key.shared.is_some() || key.is_used()
         });
@@ -174,7 +173,7 @@ impl<K: Copy + Eq + Hash, B> IdleConnections<K, B> {
 
 impl<K: Copy + Eq + Hash + Send + 'static, B: Send + 'static> IdleConnections<K, B> {
     /// Keeps a connection for the next request.
-    pub(super) fn put(self: &Arc<Self>, key: K, sender: Http1Connection<B>) {
+    pub(super) fn put(self: &Arc<Self>, key: K, sender: Http1Sender<B>) {
         if self.settings.idle_timeout.is_zero() {
             return;
         }

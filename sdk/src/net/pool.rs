@@ -10,9 +10,8 @@ use std::hash::Hash;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use super::connect::{self, ConnectError, ConnectionCount};
+use super::connect::{self, ConnectError, ConnectionCount, Http1Sender};
 use super::dialer::Stream;
-use super::http1_connection::Http1Connection;
 use super::idle_connections::{IdleConnections, Reuse};
 use super::pool_settings::{Bounds, Ping, PoolSettings, Protocol};
 use super::pooled_connection::{PooledConnection, Sender};
@@ -98,8 +97,9 @@ impl<K: Copy + Eq + Hash + Send + 'static, B: RequestBody> Pool<K, B> {
         }
         // Handshakes are boxed, because every call copies its future and few open a connection.
         let (stream, count, opening) = Box::pin(self.open(key, authority, socket, bounds)).await?;
+        let sender = Box::pin(connect::http1(stream, authority, count)).await?;
         drop(opening);
-        Ok(self.http1(key, Http1Connection::new(stream, count), false))
+        Ok(self.http1(key, sender, false))
     }
 
     async fn lease_shared(
@@ -152,7 +152,7 @@ impl<K: Copy + Eq + Hash + Send + 'static, B: RequestBody> Pool<K, B> {
         Ok((stream, count, opening))
     }
 
-    fn http1(&self, key: K, sender: Http1Connection<B>, reused: bool) -> PooledConnection<K, B> {
+    fn http1(&self, key: K, sender: Http1Sender<B>, reused: bool) -> PooledConnection<K, B> {
         PooledConnection { sender: Sender::Http1 { sender, key, pool: Arc::clone(&self.shared) }, reused }
     }
 

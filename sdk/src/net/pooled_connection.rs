@@ -8,18 +8,15 @@ use http::{Request, Response};
 use hyper::body::Incoming;
 use hyper::client::conn::http2;
 
-use super::http1_connection::Http1Connection;
+use super::connect::Http1Sender;
 use super::idle_connections::IdleConnections;
 use super::pool_settings::Protocol;
-use super::received_body::ReceivedBody;
-use super::relay::Relay;
 use super::replay_body::ReplayBody;
 use super::request_body::RequestBody;
 use super::shared_connections::Stream;
-use super::short_message::encode_request;
 
 pub(super) enum Sender<K, B> {
-    Http1 { sender: Http1Connection<B>, key: K, pool: Arc<IdleConnections<K, B>> },
+    Http1 { sender: Http1Sender<B>, key: K, pool: Arc<IdleConnections<K, B>> },
     Http2 { sender: http2::SendRequest<ReplayBody<B>>, stream: Stream },
 }
 
@@ -67,34 +64,10 @@ impl<K: Copy + Eq + Hash + Send + 'static, B: RequestBody> PooledConnection<K, B
     /// [`SendError`] when the connection closed or broke before the response headers were complete.
     pub async fn send(&mut self, request: Request<ReplayBody<B>>) -> Result<Response<Incoming>, SendError<B>> {
         let sent = match &mut self.sender {
-            Sender::Http1 { sender, .. } => match sender.driven().await {
-                Ok(sender) => sender.try_send_request(request).await,
-                Err(cause) => return Err(SendError { request: None, cause }),
-            },
+            Sender::Http1 { sender, .. } => sender.try_send_request(request).await,
             Sender::Http2 { sender, .. } => sender.try_send_request(request).await,
         };
         sent.map_err(|mut error| SendError { request: error.take_message().map(Box::new), cause: error.into_error() })
-    }
-
-    /// Encodes a request for [`Self::send_short`]; none if it needs [`Self::send`].
-    pub(crate) fn encode_short(&self, request: &Request<ReplayBody<B>>, relay: &Relay<'_>) -> Option<Vec<u8>> {
-        match &self.sender {
-            Sender::Http1 { sender, .. } if sender.is_direct() => {
-                encode_request(request, request.body().whole()?, relay)
-            }
-            _ => None,
-        }
-    }
-
-    /// As [`Self::send`], for an encoded request and its extensions.
-    pub(crate) async fn send_short(
-        &mut self,
-        message: &[u8],
-        extensions: &http::Extensions,
-        relay: &Relay<'_>,
-    ) -> Result<Response<ReceivedBody>, SendError<B>> {
-        let Sender::Http1 { sender, .. } = &mut self.sender else { unreachable!("only HTTP/1.1 has short requests") };
-        sender.send_short(message, extensions, relay).await.map_err(|cause| SendError { request: None, cause })
     }
 
     /// Ends the use of an HTTP/2 connection for further requests, because its server refuses them or it broke. Its other

@@ -85,15 +85,6 @@ impl<B> ReplayBody<B> {
         Self(Content::Empty)
     }
 
-    /// Returns the body if it is buffered and has no trailers.
-    pub(super) fn whole(&self) -> Option<&[u8]> {
-        match &self.0 {
-            Content::Empty => Some(&[]),
-            Content::Buffered(Buffered { data, trailers: None }) => Some(data.as_deref().unwrap_or_default()),
-            _ => None,
-        }
-    }
-
     /// Copies the body; none when it is streamed.
     #[must_use]
     pub fn try_clone(&self) -> Option<Self> {

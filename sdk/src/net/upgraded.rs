@@ -45,10 +45,6 @@ impl UpgradedStream {
     fn of(stream: Stream, ahead: Bytes) -> Self {
         match stream {
             Stream::Tcp(socket) => Self::Tcp(socket, ahead),
-            Stream::Resumed(resumed) => {
-                let (stream, unread) = resumed.into_parts();
-                Self::of(stream, [ahead, unread].concat().into())
-            }
             other => {
                 let (reader, writer) = tokio::io::split(other);
                 let reader = tokio::io::AsyncReadExt::chain(std::io::Cursor::new(ahead), reader);

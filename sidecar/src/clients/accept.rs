@@ -30,7 +30,6 @@ use tokio_util::task::TaskTracker;
 use super::client_io::{ClientIo, ClientProtocol, ClientStream};
 use super::connection::{ConnectionKind, ConnectionState, RequestGuard, SWEEP, ShutdownSignal};
 use super::proxy_protocol;
-use super::short_exchange::{self, Answering};
 use crate::forward::answer::AnswerForm;
 use crate::forward::request_body::RequestBody;
 use crate::forward::response_body::ResponseBody;
@@ -306,7 +305,7 @@ impl Worker {
             })
             .await?
         };
-        let Some((protocol, mut io)) = detected else { return Ok(()) };
+        let Some((protocol, io)) = detected else { return Ok(()) };
         if protocol == ClientProtocol::Other
             && let Some(local) = target.raw()
         {
@@ -323,28 +322,17 @@ impl Worker {
         };
         let client = Arc::new(Client { address, caller, worker: self, state: Arc::clone(&state) });
         // In a box, because hyper keeps room for the future as long as the connection is open.
-        let begin = |client: &Arc<Client>, target: &Arc<ListenerTarget>, request: Request<RequestBody>| -> Answering {
+        let service = service_fn(|request: Request<Incoming>| {
+            let request = RequestBody::of(request, Some(&client.state));
             let busy = RequestGuard::new(&client.state);
-            let (client, target, request) = (Arc::clone(client), Arc::clone(target), Box::new(request));
+            let (client, target, request) = (Arc::clone(&client), Arc::clone(&target), Box::new(request));
             // Outside of the future, which is never polled if the client has closed already.
             let service = target.find(&request);
             let report = Report::begin(&client, service.as_ref().ok().cloned(), || Subject::Request {
                 method: request.method().clone(),
                 target: request.uri().path_and_query().cloned(),
             });
-            // Allocated first, so that the future is built in its place and not copied.
-            let place = Box::new_uninit();
-            let answering = Box::into_pin(Box::write(place, answer(client, target, service, request, busy, report)));
-            answering as Answering
-        };
-        let mut begun = Mutex::new(None);
-        if protocol == ClientProtocol::Http1 {
-            let begin = |request: Request<Bytes>| begin(&client, &target, request.map(RequestBody::whole));
-            *begun.get_mut() = short_exchange::serve(&mut io, &state, begin).await?;
-        }
-        let service = service_fn(|request: Request<Incoming>| {
-            let begun = begun.lock().take();
-            begun.unwrap_or_else(|| begin(&client, &target, RequestBody::of(request, Some(&client.state))))
+            Box::pin(answer(client, target, service, request, busy, report))
         });
         let ended = match protocol {
             // Anything else is answered as a malformed request.

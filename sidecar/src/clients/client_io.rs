@@ -4,13 +4,12 @@
 //! Also writes the 1xx answers that hyper cannot send (`interim`). Used by `accept`.
 
 use std::io;
-use std::mem::MaybeUninit;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::{Buf, Bytes, BytesMut};
-use callboard::http::{SHORT_MAX, poll_write_joined};
+use callboard::http::poll_write_joined;
 use callboard::mesh::MeshStream;
 use hyper::rt::{Read, ReadBufCursor, Write};
 use hyper_util::rt::TokioIo;
@@ -135,19 +134,6 @@ impl ClientIo {
     pub(crate) fn into_stream(self, ahead: Bytes) -> (ClientStream, Bytes) {
         let ahead = if self.buffered.is_empty() { ahead } else { [ahead, self.buffered].concat().into() };
         (self.socket.into_inner(), ahead)
-    }
-
-    /// Returns the bytes that are there, at most those of a short message; none when the client has closed.
-    pub(crate) fn poll_bytes(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Bytes>> {
-        let mut buffer = [MaybeUninit::uninit(); SHORT_MAX];
-        let mut buffer = hyper::rt::ReadBuf::uninit(&mut buffer);
-        ready!(Pin::new(self).poll_read(cx, buffer.unfilled()))?;
-        Poll::Ready(Ok(Bytes::copy_from_slice(buffer.filled())))
-    }
-
-    /// Has the next reads return these bytes first.
-    pub(crate) fn unread(&mut self, parts: &[&[u8]]) {
-        self.buffered = [&parts.concat(), &self.buffered[..]].concat().into();
     }
 
     /// Writes 1xx answers, if there are any and nothing has to be written before them.

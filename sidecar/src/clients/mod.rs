@@ -5,4 +5,3 @@ pub(crate) mod client_io;
 pub(crate) mod connection;
 pub(crate) mod interim;
 pub(crate) mod proxy_protocol;
-pub(crate) mod short_exchange;

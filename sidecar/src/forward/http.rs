@@ -10,10 +10,10 @@ use std::time::Instant;
 
 use callboard::call::{CallError, Reason, Undelivered};
 use callboard::catalog::Member;
-use callboard::http::{Relay, UpgradedStream, UploadStalled, has_header};
+use callboard::http::{UpgradedStream, UploadStalled, has_header};
 use callboard::load;
 use http::header::{CONNECTION, EXPECT, HeaderValue, TE, UPGRADE};
-use http::{Extensions, Method, Request, Response, StatusCode, Version};
+use http::{Method, Request, Response, StatusCode, Version};
 use http_body::Body as _;
 use hyper::upgrade::OnUpgrade;
 
@@ -76,20 +76,17 @@ pub(crate) async fn forward(
         prepare_http1(&mut request, wanted);
     }
     // RFC 9110 section 15.2: an HTTP/1.0 client must not get a 1xx answer.
-    let observer = (!to_http2 && version == Version::HTTP_11).then(|| exchange.observe_interim(&mut request));
-    let observer = observer.map(|observer| move || observer(client));
-    let relay = Relay {
-        keeps_encoded: request.body().is_short,
-        header: match &report.trace {
-            Some(Parent::Started(value)) => Some((&PARENT, value)),
-            Some(Parent::Given(_)) | None => None,
-        },
-        extensions: observer.as_ref().map(|observer| observer as _),
-    };
+    if !to_http2 && version == Version::HTTP_11 {
+        exchange.observe_interim(&mut request);
+    }
+    if let Some(Parent::Started(parent)) = &report.trace {
+        let parent = HeaderValue::from_bytes(parent).expect("a trace parent is hexadecimal digits and hyphens");
+        request.headers_mut().entry(&PARENT).or_insert(parent);
+    }
     let hash = local.upstream.hash_of(&request, client.address);
     let started = Instant::now();
     let tries = |instance: &Arc<Member>| report.tries(instance);
-    let result = service.relay_observed(*request, hash, &relay, &tries).await;
+    let result = service.send_observed(*request, hash, &tries).await;
     client.state.interim.end();
     match result {
         Ok(response) => {
@@ -185,8 +182,8 @@ impl Exchange<'_> {
         failure.answer(self.form, format_args!("calling {}: {text}", self.local.upstream.label))
     }
 
-    /// Returns a function for the extensions that pass on what the instance says before its final answer.
-    fn observe_interim(&mut self, request: &mut Request<RequestBody>) -> impl Fn(&Client) -> Extensions + Sync + use<> {
+    /// Passes on the 1xx responses that the instance sends before its final response.
+    fn observe_interim(&mut self, request: &mut Request<RequestBody>) {
         let expects = !request.body().is_end_stream() && request.headers().contains_key(EXPECT);
         let report = expects.then(|| {
             let (body, asked) = expectation();
@@ -194,20 +191,17 @@ impl Exchange<'_> {
             self.asked.insert(asked).report()
         });
         let exchange = self.client.state.interim.begin();
-        move |client| {
-            let (mut carrier, state, report) = (Request::new(()), Arc::clone(&client.state), report.clone());
-            hyper::ext::on_informational(&mut carrier, move |response| match (response.status(), &report) {
-                // hyper sends it when the body is read.
-                (StatusCode::CONTINUE, Some(report)) => report(),
-                (StatusCode::CONTINUE, None) => {}
-                (status, _) => {
-                    if state.interim.add(exchange, status, response.headers()) {
-                        state.wake();
-                    }
+        let state = Arc::clone(&self.client.state);
+        hyper::ext::on_informational(request, move |response| match (response.status(), &report) {
+            // hyper sends it when the body is read.
+            (StatusCode::CONTINUE, Some(report)) => report(),
+            (StatusCode::CONTINUE, None) => {}
+            (status, _) => {
+                if state.interim.add(exchange, status, response.headers()) {
+                    state.wake();
                 }
-            });
-            std::mem::take(carrier.extensions_mut())
-        }
+            }
+        });
     }
 
     fn respond(mut self, mut response: Response<UpstreamBody>) -> Response<ResponseBody> {

@@ -25,10 +25,6 @@ pub(crate) type BodyError = Box<dyn std::error::Error + Send + Sync>;
 
 /// A request body.
 pub(crate) struct RequestBody {
-    /// A body that came together with its head, until it is read.
-    whole: Bytes,
-    /// Whether `short_exchange` has read the request, and so takes the answer.
-    pub(super) is_short: bool,
     /// The client's stream; `None` when it has ended.
     stream: Option<Incoming>,
     drop: OnDrop,
@@ -57,8 +53,6 @@ impl RequestBody {
         request.map(|body| {
             let ended = body.is_end_stream();
             RequestBody {
-                whole: Bytes::new(),
-                is_short: false,
                 stream: (!ended).then_some(body),
                 drop: if is_http1 && !ended { OnDrop::Read } else { OnDrop::Discard },
                 awaits_continue,
@@ -66,19 +60,6 @@ impl RequestBody {
                 busy: state.filter(|_| !ended).map(RequestGuard::new),
             }
         })
-    }
-
-    /// Wraps a body that came together with its head.
-    pub(crate) fn whole(whole: Bytes) -> RequestBody {
-        RequestBody {
-            whole,
-            is_short: true,
-            stream: None,
-            drop: OnDrop::Discard,
-            awaits_continue: false,
-            expectation: None,
-            busy: None,
-        }
     }
 
     /// Delays the body until the instance asks for it.
@@ -93,9 +74,6 @@ impl Body for RequestBody {
 
     #[inline]
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
-        if !self.whole.is_empty() {
-            return Poll::Ready(Some(Ok(Frame::data(std::mem::take(&mut self.whole)))));
-        }
         if let Some(expectation) = &mut self.expectation {
             if let Err(error) = ready!(expectation.poll(cx)) {
                 return Poll::Ready(Some(Err(error.into())));
@@ -114,12 +92,12 @@ impl Body for RequestBody {
 
     #[inline]
     fn is_end_stream(&self) -> bool {
-        self.whole.is_empty() && self.stream.as_ref().is_none_or(Body::is_end_stream)
+        self.stream.as_ref().is_none_or(Body::is_end_stream)
     }
 
     #[inline]
     fn size_hint(&self) -> SizeHint {
-        self.stream.as_ref().map_or_else(|| SizeHint::with_exact(self.whole.len() as u64), Body::size_hint)
+        self.stream.as_ref().map_or_else(|| SizeHint::with_exact(0), Body::size_hint)
     }
 }
 

@@ -6,7 +6,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::{Response, response};
+use http::Response;
 use http_body::{Body as _, Frame, SizeHint};
 
 use super::expectation::Asked;
@@ -62,24 +62,6 @@ impl ResponseBody {
     /// Forwards the body of an instance, which may stand still for `pause_max`.
     pub(super) fn stream(body: UpstreamBody, pause_max: Duration, asked: Option<Asked>) -> ResponseBody {
         ResponseBody::new(Kind::Stream { body, pause: Pause::new(pause_max), _asked: asked })
-    }
-
-    /// Takes the answer of an instance as an HTTP/1.1 message, if that is short. The body has ended then.
-    pub(crate) fn take_message(&mut self, head: &response::Parts) -> Option<Vec<u8>> {
-        let Kind::Stream { body, .. } = &mut self.0.kind else { return None };
-        let bytes = body.size_hint().lower();
-        let message = body.take_message(head)?;
-        if let Some(report) = &mut self.0.report {
-            report.sent(bytes);
-        }
-        Some(message)
-    }
-
-    /// Completes the head of an answer to a short request, so that hyper can send it.
-    pub(crate) fn decode(&mut self, head: &mut response::Parts) {
-        if let Kind::Stream { body, .. } = &mut self.0.kind {
-            body.decode(head);
-        }
     }
 
     /// States the outcome of a failure that the sidecar itself answers.

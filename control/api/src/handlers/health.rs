@@ -15,7 +15,6 @@ use crate::blocking_query::{common_key, read};
 use crate::central_config::CentralConfig;
 use crate::change_stream::version;
 use crate::question::{Answer, BlockingQuery, SeeRow, StreamedQuery};
-use crate::repeated_read;
 use crate::reply::{Failure, Response, encode};
 use crate::request::Call;
 use crate::route::{Route, get};
@@ -218,7 +217,7 @@ async fn service_health(call: &Call<'_>, connect: bool) -> Result<Response, Fail
         pretty: call.pretty(),
         options,
     };
-    repeated_read::read(call, &question.options, &question).await
+    read(call, &question.options, &question).await
 }
 
 /// The mesh proxies of a service.

@@ -16,7 +16,6 @@ use http::header::{CONTENT_SECURITY_POLICY, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS
 use crate::blocking_query::read;
 use crate::input::{clip, index};
 use crate::question::{Answer, BlockingQuery, SeeRow, StreamedQuery};
-use crate::repeated_read;
 use crate::reply::{Failure, Response, encode, json};
 use crate::request::Call;
 use crate::response_body::ResponseBody;
@@ -66,7 +65,7 @@ async fn get(call: &Call<'_>) -> Result<Response, Failure> {
         return read(call, &options, &Tree { prefix: call.rest.into(), show, pretty }).await;
     }
     let key = call.argument("Missing key name").map(Text::from)?;
-    repeated_read::read(call, &options, &One { key, raw: call.params.has("raw"), pretty }).await
+    read(call, &options, &One { key, raw: call.params.has("raw"), pretty }).await
 }
 
 /// One key.

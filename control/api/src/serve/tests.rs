@@ -1,6 +1,5 @@
 //! Connections, with a clock that the test moves.
 
-use callboard::http::SHORT_MAX;
 use tokio::io::{AsyncReadExt as _, DuplexStream};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
@@ -33,19 +32,17 @@ async fn an_idle_connection_stays_open_for_hours() {
     assert!(served.await.unwrap().is_err(), "the server ends the connection");
 }
 
-/// A client of a server that says in each response who has read the request. A request for `/wait` is answered when the
+/// A client of a server that repeats the path in each response. A request for `/wait` is answered when the
 /// returned sender is used.
 fn connect(stop: &CancellationToken) -> (DuplexStream, mpsc::Sender<()>, JoinHandle<io::Result<()>>) {
     let ((client, stream), (release, released)) = (tokio::io::duplex(1 << 20), mpsc::channel(1));
     let (stop, released) = (stop.clone(), tokio::sync::Mutex::new(released));
     let served = tokio::spawn(async move {
-        let answer = async |request: Request<Received>| {
-            let reader = if matches!(request.body(), Received::Whole(_)) { "short" } else { "hyper" };
+        let answer = async |request: Request<Incoming>| {
             if request.uri() == "/wait" {
                 released.lock().await.recv().await;
             }
-            let padding = if request.uri() == "/long" { SHORT_MAX } else { 0 };
-            reply::text(http::StatusCode::OK, format!("{}{} by {reader}.", " ".repeat(padding), request.uri()))
+            reply::text(http::StatusCode::OK, format!("{} done.", request.uri()))
         };
         one_by_one(stream, 64 * 1024, answer, stop).await
     });
@@ -60,29 +57,10 @@ async fn send(client: &mut DuplexStream, path: &str) {
 
 async fn response(client: &mut DuplexStream) -> String {
     let mut text = Vec::new();
-    while !text.ends_with(b" by short.") && !text.ends_with(b" by hyper.") {
+    while !text.ends_with(b" done.") {
         text.push(client.read_u8().await.unwrap());
     }
     String::from_utf8(text).unwrap()
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_short_response_is_the_one_that_hyper_sends() {
-    let (mut client, ..) = connect(&CancellationToken::new());
-    let mut texts = Vec::new();
-    for path in ["/", "/long", "/"] {
-        send(&mut client, path).await;
-        texts.push(response(&mut client).await);
-    }
-    assert!(texts[1].ends_with("/long by short."), "a long response moves the connection to hyper");
-    let without_time = |text: &str| {
-        let (before, rest) = text.split_once("\r\ndate: ").unwrap();
-        let (date, after) = rest.split_once("\r\n").unwrap();
-        httpdate::parse_http_date(date).unwrap();
-        [before, after].concat()
-    };
-    assert!(texts[0].ends_with(" by short.") && texts[2].ends_with(" by hyper."));
-    assert_eq!(without_time(&texts[0]).replace("short", "hyper"), without_time(&texts[2]));
 }
 
 #[tokio::test(start_paused = true)]
@@ -91,8 +69,8 @@ async fn a_request_that_comes_before_the_last_response_keeps_its_turn() {
     send(&mut client, "/wait").await;
     send(&mut client, "/next").await;
     release.send(()).await.unwrap();
-    assert!(response(&mut client).await.ends_with("/wait by short."));
-    assert!(response(&mut client).await.ends_with("/next by hyper."));
+    assert!(response(&mut client).await.ends_with("/wait done."));
+    assert!(response(&mut client).await.ends_with("/next done."));
 }
 
 #[tokio::test(start_paused = true)]
@@ -113,6 +91,6 @@ async fn a_stop_closes_idle_connections_and_lets_requests_end() {
     idle_served.await.unwrap().unwrap();
     release.send(()).await.unwrap();
     let last = response(&mut busy).await;
-    assert!(last.ends_with("/wait by short."), "{last}");
+    assert!(last.ends_with("/wait done."), "{last}");
     served.await.unwrap().unwrap();
 }

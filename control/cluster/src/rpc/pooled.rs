@@ -13,7 +13,6 @@ use hyper::client::conn::http1::{self, SendRequest};
 use hyper_util::rt::TokioIo;
 use tracing::debug;
 
-use crate::self_wake::absorb_self_wakes;
 use crate::sockets::Stream;
 
 /// The body of a request.
@@ -46,11 +45,11 @@ impl Socket {
     /// connection while it was idle.
     pub(super) async fn during<T>(&mut self, exchange: impl Future<Output = T>) -> T {
         let mut exchange = pin!(exchange);
-        let both = poll_fn(|context| {
+        poll_fn(|context| {
             self.poll(context);
             exchange.as_mut().poll(context)
-        });
-        absorb_self_wakes(pin!(both)).await
+        })
+        .await
     }
 
     fn poll(&mut self, context: &mut Context<'_>) {

@@ -16,7 +16,6 @@ use crate::blocking_query::{common_key, read};
 use crate::central_config::CentralConfig;
 use crate::question::{Answer, BlockingQuery, SeeRow, StreamedQuery};
 use crate::read_headers::stamp_cache;
-use crate::repeated_read;
 use crate::reply::{Failure, Response, encode, json};
 use crate::request::Call;
 use crate::route::{Route, get, ready};
@@ -203,7 +202,7 @@ async fn services(call: &Call<'_>) -> Result<Response, Failure> {
     let options = call.read_options()?;
     let datacenter = call.api.datacenter().clone();
     let question = Services { filter: filter(&options)?, datacenter, pretty: call.pretty(), options };
-    repeated_read::read(call, &question.options, &question).await
+    read(call, &question.options, &question).await
 }
 
 #[derive(Clone)]
@@ -276,7 +275,7 @@ async fn service_nodes(call: &Call<'_>, connect: bool) -> Result<Response, Failu
         pretty: call.pretty(),
         options,
     };
-    repeated_read::read(call, &question.options, &question).await
+    read(call, &question.options, &question).await
 }
 
 async fn service(call: &Call<'_>) -> Result<Response, Failure> {

@@ -1,4 +1,4 @@
-//! Connections that begin with short messages, which the sidecar handles without hyper, and go on with others.
+//! Sequences of different messages on one connection to the sidecar, and on one from there to the instance.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -35,7 +35,7 @@ impl Scripted {
         });
         let client = Raw::connect(sidecar.port("a")).await;
         let mut scripted = Scripted { sidecar, client, connections, accepted, instance: None };
-        scripted.short_exchange().await;
+        scripted.small_exchange().await;
         scripted
     }
 
@@ -63,7 +63,7 @@ impl Scripted {
         assert_eq!(self.read("\r\n\r\n").await, request);
     }
 
-    async fn short_exchange(&mut self) {
+    async fn small_exchange(&mut self) {
         let request =
             "POST /short?a=b HTTP/1.1\r\nhost: a\r\ncontent-length: 4\r\nx-twice: 1\r\nx-twice: 2\r\n\r\nping";
         self.client.write(request).await;
@@ -75,7 +75,7 @@ impl Scripted {
 
     /// Both connections are still usable, and no other one was opened.
     async fn end(mut self, connections: usize) {
-        self.short_exchange().await;
+        self.small_exchange().await;
         assert_eq!(self.connections.load(Relaxed), connections);
         drop(self.client);
         self.sidecar.end().await.unwrap();
@@ -139,7 +139,7 @@ async fn bytes_after_an_answer_are_never_taken_for_the_next() {
 }
 
 #[tokio::test]
-async fn an_upgrade_follows_an_answer_that_hyper_took_over() {
+async fn an_upgrade_follows_other_exchanges() {
     let mut scripted = Scripted::start().await;
     scripted.get("/").await;
     scripted.write("HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n0\r\n\r\n").await;
