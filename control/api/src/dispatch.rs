@@ -126,7 +126,6 @@ async fn answer(
                 let mut call = Call {
                     api,
                     route: entry.route.path,
-                    target: &target,
                     rest,
                     params,
                     query,

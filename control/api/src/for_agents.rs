@@ -42,7 +42,6 @@ impl AccessControl for Api {
         let call = Call {
             api: self,
             route: "",
-            target: "",
             rest: "",
             params: Params::parse("").map_err(|error| error.to_string())?,
             query: "",

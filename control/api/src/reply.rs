@@ -216,11 +216,8 @@ pub(crate) fn redirect(location: &str) -> Response {
 /// Adds the headers of every response below `/v1/`.
 pub(crate) fn with_common_headers(mut response: Response, fallback: Fallback) -> Response {
     let headers = response.headers_mut();
-    // A repeated read has them already.
-    if !headers.iter().any(|(name, value)| *name == POLICY && value == fallback.as_str()) {
-        headers.insert(POLICY, HeaderValue::from_static(fallback.as_str()));
-        headers.insert(VARY, const { HeaderValue::from_static("Accept-Encoding") });
-    }
+    headers.insert(POLICY, HeaderValue::from_static(fallback.as_str()));
+    headers.insert(VARY, const { HeaderValue::from_static("Accept-Encoding") });
     response
 }
 

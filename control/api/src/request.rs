@@ -32,8 +32,6 @@ pub(crate) struct Call<'a> {
     pub(crate) api: &'a Api,
     /// The path of the route.
     pub(crate) route: &'static str,
-    /// The path and the query as received.
-    pub(crate) target: &'a str,
     /// The part of the path after the route's prefix, decoded.
     pub(crate) rest: &'a str,
     pub(crate) params: Params<'a>,
