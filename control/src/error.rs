@@ -70,6 +70,14 @@ pub enum Error {
         /// What was found, and what to do.
         reason: String,
     },
+    /// The variable `CALLBOARD_LOG` is malformed. Nothing was started.
+    #[error("CALLBOARD_LOG={text:?} is invalid: {reason}; accepted: levels by target, such as info,openraft=debug")]
+    LogFilter {
+        /// Its value.
+        text: String,
+        /// What is wrong with it.
+        reason: String,
+    },
     /// The log file cannot be written. Nothing was started.
     #[error("writing the log file {path}")]
     LogFile {

@@ -152,3 +152,11 @@ async fn the_schema_describes_the_settings() {
     let schema: Value = serde_json::from_slice(&output.stdout).unwrap();
     assert!(schema["properties"]["upstreams"]["description"].is_string(), "{schema}");
 }
+
+#[test]
+fn a_malformed_log_filter_is_an_error() {
+    let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_callboard-sidecar"));
+    let output = command.arg("check").env("CALLBOARD_LOG", "callboard=loud").output().unwrap();
+    let error = String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success() && error.contains("CALLBOARD_LOG=\"callboard=loud\" is invalid"), "{error}");
+}

@@ -138,7 +138,7 @@ impl Drop for LogSubscription {
 }
 
 /// Whether an operator can use a line: libraries log each of their steps at the levels below info, and the Raft engine
-/// also at info. `RUST_LOG` selects them by target for the log of the process.
+/// also at info. `CALLBOARD_LOG` selects them by target for the log of the process.
 fn is_for_operators(metadata: &Metadata<'_>) -> bool {
     let least = match metadata.target() {
         target if target.starts_with("callboard") => Level::TRACE,

@@ -13,16 +13,16 @@ use callboard_node::text::printable;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
+use tracing_subscriber::Layer as _;
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
-use tracing_subscriber::{EnvFilter, Layer as _};
 
 use crate::config::{AgentFlags, Config};
 use crate::error::Error;
 use crate::server::listen::Listeners;
 use crate::server::log_file::Writer;
 use crate::server::reload::Reloader;
-use crate::server::{LogLevel, Process, Server, reachable, service_manager};
+use crate::server::{LogLevel, Process, Server, log_filter, reachable, service_manager};
 
 #[allow(clippy::print_stdout, reason = "what a command answers goes to standard output")]
 fn print_line(text: &str) {
@@ -108,9 +108,9 @@ fn welcome(http: SocketAddr, dns: Option<SocketAddr>, domain: &str, has_console:
 
 /// Sets up logging to standard error, the log file and the log stream. Returns the control for the log level.
 fn log(config: &Config, monitor: &LogStream) -> Result<LogLevel, Error> {
-    let fixed = EnvFilter::try_from_env("CALLBOARD_LOG").ok();
+    let fixed = log_filter::from_environment()?;
     let is_fixed = fixed.is_some();
-    let filter = fixed.unwrap_or_else(|| filter(config.log.level));
+    let filter = fixed.unwrap_or_else(|| log_filter::of_level(config.log.level));
     let (filter, handle) = tracing_subscriber::reload::Layer::new(filter);
     let writer = match &config.log.file {
         None => Writer::default(),
@@ -126,16 +126,8 @@ fn log(config: &Config, monitor: &LogStream) -> Result<LogLevel, Error> {
         if is_fixed {
             return Ok(());
         }
-        handle.reload(self::filter(level)).map_err(|error| error.to_string())
+        handle.reload(log_filter::of_level(level)).map_err(|error| error.to_string())
     }))
-}
-
-fn filter(level: &str) -> EnvFilter {
-    // The Raft engine logs every step at info, and other libraries below info. `CALLBOARD_LOG` selects them by target.
-    match level {
-        "debug" | "trace" => EnvFilter::new(format!("info,callboard={level},openraft=error")),
-        level => EnvFilter::new(format!("{level},openraft=error")),
-    }
 }
 
 async fn agent(config: Config, process: Process) -> Result<(), Error> {

@@ -7,6 +7,7 @@
 mod hooks;
 pub mod listen;
 pub(crate) mod log_file;
+pub(crate) mod log_filter;
 mod open_access;
 mod options;
 mod port_report;

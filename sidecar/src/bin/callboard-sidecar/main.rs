@@ -80,16 +80,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
     let arguments = Arguments::parse_from(with_two_dashes(std::env::args_os().collect()));
-    let allows_colour = std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
-    tracing_subscriber::fmt()
-        .with_env_filter(
-            tracing_subscriber::EnvFilter::try_from_env("CALLBOARD_LOG")
-                .unwrap_or_else(|_| tracing_subscriber::EnvFilter::new("info")),
-        )
-        .with_writer(std::io::stderr)
-        .with_ansi(allows_colour && std::io::IsTerminal::is_terminal(&std::io::stderr()))
-        .init();
-    let result = match arguments.command {
+    let result = start_log().and_then(|()| match arguments.command {
         None => start(arguments.flags, &[]),
         Some(Command::Run { flags, command }) => start(*flags, &command),
         Some(Command::Check { flags }) => Config::load(*flags).map(|_| ExitCode::SUCCESS).map_err(Into::into),
@@ -103,7 +94,7 @@ fn main() -> ExitCode {
             .and_then(|()| clap_mangen::generate_to(Arguments::command(), &folder))
             .with_context(|| format!("writing to {}", folder.display()))
             .map(|()| ExitCode::SUCCESS),
-    };
+    });
     match result {
         Ok(code) => code,
         Err(error) => {
@@ -120,6 +111,23 @@ fn main() -> ExitCode {
             ExitCode::from(known.map_or(1, Error::exit_code))
         }
     }
+}
+
+/// Logs to standard error, with the levels of the variable `CALLBOARD_LOG`.
+fn start_log() -> anyhow::Result<()> {
+    let text = std::env::var_os("CALLBOARD_LOG").filter(|text| !text.is_empty()).unwrap_or_else(|| "info".into());
+    let filter = tracing_subscriber::EnvFilter::builder().parse(text.to_string_lossy()).map_err(|error| {
+        anyhow::anyhow!(
+            "CALLBOARD_LOG={text:?} is invalid: {error}; accepted: levels by target, such as info,hyper=debug"
+        )
+    })?;
+    let allows_colour = std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
+    tracing_subscriber::fmt()
+        .with_env_filter(filter)
+        .with_writer(std::io::stderr)
+        .with_ansi(allows_colour && std::io::IsTerminal::is_terminal(&std::io::stderr()))
+        .init();
+    Ok(())
 }
 
 /// Turns `-flag`, as the control node takes it, into `--flag`. The command of the application stays as it is.
