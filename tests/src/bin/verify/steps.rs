@@ -212,13 +212,15 @@ fn fuzz_smoke() -> Outcome {
     }
     let triple = "x86_64-unknown-linux-gnu";
     let triple = std::env::var("CARGO_BUILD_TARGET").unwrap_or_else(|_| host().unwrap_or_else(|| triple.to_owned()));
-    let mut command = cargo(&["build", "--quiet", "--release", "--target", &triple]);
+    // Optimizing the crates of the control node takes longer than a short run.
+    let (profile, built) = if seconds < 60 { ("dev", "debug") } else { ("release", "release") };
+    let mut command = cargo(&["build", "--quiet", "--profile", profile, "--target", &triple]);
     // With an explicit target, the flags do not apply to build scripts and procedural macros.
     command.current_dir(&folder).env("RUSTFLAGS", FLAGS).env("CARGO_TARGET_DIR", &target);
     if let Outcome::Failed(output) = run(command) {
         return Outcome::Failed(output);
     }
-    let built = target.join(triple).join("release");
+    let built = target.join(triple).join(built);
     let Ok(sources) = std::fs::read_dir(folder.join("fuzz_targets")) else {
         return Outcome::Failed("reading tests/fuzz/fuzz_targets failed".to_owned());
     };
@@ -229,7 +231,7 @@ fn fuzz_smoke() -> Outcome {
         command
             .current_dir(&target)
             .arg(format!("-max_total_time={seconds}"))
-            .args(["-rss_limit_mb=1024", "-timeout=5"]);
+            .args(["-rss_limit_mb=1024", "-timeout=30"]);
         match run(command) {
             Outcome::Failed(output) => Some(format!("{}: {output}", name.display())),
             _ => None,
