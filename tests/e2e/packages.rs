@@ -52,13 +52,6 @@ fn the_units_of_the_packages_start_both_programs() {
     }
 }
 
-#[test]
-fn the_workload_for_the_profile_of_the_sidecar_succeeds() {
-    let control = binaries::control();
-    let programs = control.parent().expect("a program is in a folder");
-    let _ = succeed(Command::new(programs.join("debian")).arg("--programs").arg(programs).args(["--workload", "100"]));
-}
-
 /// Starts the program of a unit as systemd does, with the files of an unpacked package.
 fn start(name: &str, root: &Path, network: &Namespace, notify: &Path) -> Process {
     let here = |text: &str| {

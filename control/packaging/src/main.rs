@@ -1,9 +1,7 @@
 //! Builds the Debian packages of the control node and the sidecar, with static programs that run on every distribution, and
 //! the folders of which their container images are built.
 
-mod plain_http;
 mod programs;
-mod workload;
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
@@ -26,12 +24,9 @@ struct Arguments {
     /// Target to build for [default: that of this machine]
     #[arg(long, value_name = "TRIPLE")]
     target: Option<String>,
-    /// Do not optimize the sidecar for a recorded workload, which takes a second build
-    #[arg(long)]
-    no_profile: bool,
-    /// Build nothing, but run that workload with about this many requests
-    #[arg(long, value_name = "N", requires = "programs")]
-    workload: Option<usize>,
+    /// Deprecated, and without effect
+    #[arg(long = "no-profile", hide = true)]
+    _no_profile: bool,
 }
 
 /// The folders with the programs.
@@ -87,36 +82,21 @@ const SCRIPTS: [(&str, &str); 3] = [
 
 fn main() -> Result<()> {
     let arguments = Arguments::parse();
-    if let (Some(programs), Some(requests)) = (&arguments.programs, arguments.workload) {
-        return workload::run(programs, requests);
-    }
     let host = programs::host()?;
     let target = arguments.target.unwrap_or_else(|| host.clone());
     let architecture = architecture_of(&target)?;
     let is_native = architecture == architecture_of(&host)?;
     let packed = match arguments.programs {
         Some(folder) => folder,
-        None if is_native && !arguments.no_profile => programs::build(&target, profile_merger()?.as_deref())?,
-        None => programs::build(&target, None)?,
+        None => programs::build(&target)?,
     };
-    let native = if is_native { packed.clone() } else { programs::build(&host, None)? };
+    let native = if is_native { packed.clone() } else { programs::build(&host)? };
     let programs = Programs { packed, native };
     for package in &PACKAGES {
         let path = package.assemble(&programs, architecture, &arguments.out)?;
         print_path(&path);
     }
     Ok(())
-}
-
-/// The program that merges profiles; without it, says how to get it.
-#[expect(clippy::print_stderr, reason = "a hint for the user")]
-fn profile_merger() -> Result<Option<PathBuf>> {
-    let merger = programs::profile_merger()?;
-    if merger.is_none() {
-        eprintln!("warning: the sidecar is built without a profile, and so takes more CPU");
-        eprintln!("hint: run `rustup component add llvm-tools`");
-    }
-    Ok(merger)
 }
 
 /// Debian's name for the processor of a target.

@@ -1,19 +1,11 @@
-//! Builds the static programs. The sidecar is compiled twice: first with counters, to record where a [`workload`]
-//! spends its time, and then for that profile.
+//! Builds the static binaries.
 
-use std::fs;
-use std::path::{self, Path, PathBuf};
+use std::path::{self, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
 
-use crate::{output, workload};
-
-/// The requests of the workload's most frequent kind.
-const REQUESTS: usize = 100_000;
-/// With a profile, the sidecar stays below 10 MB only with little inlining, and with these packages compiled for size.
-const INLINING: &str = "-Cllvm-args=-preinline-threshold=15 -inlinehint-threshold=50 -hot-callsite-threshold=250";
-const SMALL: [&str; 7] = ["base64", "h2", "hyper", "memchr", "ring", "serde_json", "tokio"];
+use crate::output;
 
 /// The target of this machine.
 pub(crate) fn host() -> Result<String> {
@@ -21,41 +13,21 @@ pub(crate) fn host() -> Result<String> {
     Ok(version.lines().find_map(|line| line.strip_prefix("host: ")).context("rustc names no host")?.to_owned())
 }
 
-/// The program that merges profiles, if the toolchain has it. That of another version of LLVM cannot read them.
-pub(crate) fn profile_merger() -> Result<Option<PathBuf>> {
-    let libraries = output(Command::new("rustc").args(["--print", "target-libdir"]))?;
-    Ok(Some(Path::new(libraries.trim_end()).with_file_name("bin/llvm-profdata")).filter(|path| path.exists()))
+/// Builds both binaries and returns their directory.
+pub(crate) fn build(target: &str) -> Result<PathBuf> {
+    // One after the other, so that the sidecar does not get the features of the control node.
+    compile("callboard-control", target)?;
+    compile("callboard-sidecar", target)?;
+    let directory = std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into());
+    Ok(path::absolute(directory).context("finding the directory of the build")?.join(target).join("dist"))
 }
 
-/// Builds both programs and returns their folder. With a `merger`, they must run on this machine.
-pub(crate) fn build(target: &str, merger: Option<&Path>) -> Result<PathBuf> {
-    let folder = std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into());
-    let folder = path::absolute(folder).context("finding the folder of the build")?.join(target).join("dist");
-    compile("callboard-control", target, None)?;
-    let Some(merger) = merger else { return compile("callboard-sidecar", target, None).map(|()| folder) };
-    let (counters, profile) = (folder.join("counters"), folder.join("sidecar.profdata"));
-    if counters.exists() {
-        fs::remove_dir_all(&counters).with_context(|| format!("emptying {}", counters.display()))?;
-    }
-    compile("callboard-sidecar", target, Some(&format!("-Cprofile-generate={}", counters.display())))?;
-    workload::run(&folder, REQUESTS).context("recording a profile of the sidecar")?;
-    // Sparse: a function that never ran is compiled as without a profile.
-    output(Command::new(merger).args(["merge", "--sparse", "--output"]).arg(&profile).arg(&counters))?;
-    compile("callboard-sidecar", target, Some(&format!("-Cprofile-use={}", profile.display())))?;
-    Ok(folder)
-}
-
-fn compile(package: &str, target: &str, profile_flag: Option<&str>) -> Result<()> {
+fn compile(package: &str, target: &str) -> Result<()> {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let mut command = Command::new(cargo);
     command.args(["build", "--profile", "dist", "--bins", "--package", package]);
-    let mut flags = flags(target);
-    if let Some(flag) = profile_flag {
-        flags.extend([INLINING, flag]);
-        command.args(SMALL.map(|package| format!("--config=profile.dist.package.{package}.opt-level='s'")));
-    }
     // With an explicit target, the flags do not apply to build scripts and procedural macros, which must be dynamic.
-    command.args(["--target", target]).env("CARGO_ENCODED_RUSTFLAGS", flags.join("\x1f"));
+    command.args(["--target", target]).env("CARGO_ENCODED_RUSTFLAGS", flags(target).join("\x1f"));
     // Cargo has set these for this program. Build scripts read them, so they would make other builds compile everything again.
     for (name, _) in std::env::vars_os() {
         if name.to_str().is_some_and(|name| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_")) {
