@@ -272,6 +272,8 @@ async fn a_slow_call_is_hedged_on_a_second_endpoint() {
     assert_eq!((counts.hedges, counts.hedges_won, counts.retries), (1, 1, 0));
     let snapshot = calls.balancer().snapshot();
     assert_eq!(snapshot.find("first", "").unwrap().stats().in_flight(), 0, "the slower attempt was cancelled");
+    // With a paused clock, this returns when the task of the connection has nothing more to do.
+    tokio::time::sleep(Duration::from_millis(1)).await;
     assert_eq!(calls.pool().connections(), 1, "and its connection is closed");
     assert_eq!(snapshot.find("first", "").unwrap().stats().unanswered(), 0, "the call has its response");
 }

@@ -23,7 +23,16 @@ fn quoted_messages_exist() {
     let messages: Vec<&str> = page.lines().filter_map(|line| line.strip_prefix("| `")?.split('`').next()).collect();
     assert!(messages.len() > 10, "{messages:?}");
     let mut all = String::new();
-    for package in ["control", "sdk"] {
+    for package in [
+        "control",
+        "control/api",
+        "control/cli",
+        "control/cluster",
+        "control/node",
+        "control/registry",
+        "control/xds",
+        "sdk",
+    ] {
         sources(&workspace().join(package).join("src"), &mut all);
     }
     for message in messages {

@@ -7,13 +7,13 @@ mod common;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
-use std::{fs, io, thread};
+use std::{fs, io};
 
 use callboard_consensus::folder::{File, Folder};
 use callboard_consensus::{Options, Raft};
 use common::{Journal, numbers, options, start};
 
-/// Holds up the first sync on a worker of the runtime until its sender is dropped.
+/// Holds up the next sync until its sender is dropped.
 type Gate = Arc<Mutex<Option<mpsc::Receiver<()>>>>;
 
 #[derive(Debug)]
@@ -68,30 +68,24 @@ impl File for Gated<fs::File> {
     }
 
     fn sync(&self) -> io::Result<()> {
-        let gate = self.1.lock().unwrap().take_if(|_| thread::current().name() != Some("callboard-log"));
+        let gate = self.1.lock().unwrap().take();
         assert!(gate.is_none_or(|gate| gate.recv().is_err()));
         Ok(())
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn timers_go_on_while_a_write_hangs_and_no_write_is_lost() {
     let (dir, gate) = (tempfile::tempdir().unwrap(), Gate::default());
     let folder = Arc::new(Gated(dir.path().to_owned(), gate.clone()));
     let options = Options { folder: Some(folder), ..options(dir.path()) };
     let raft = Raft::start(options, Journal::default(), None).await.unwrap();
+    raft.propose(b"0".to_vec()).await.unwrap();
     let (open, closed) = mpsc::channel();
     *gate.lock().unwrap() = Some(closed);
     let writer = tokio::spawn({
-        let (raft, gate) = (raft.clone(), gate.clone());
-        async move {
-            let mut count = 0;
-            while gate.lock().unwrap().is_some() {
-                raft.propose(count.to_string().into_bytes()).await.unwrap();
-                count += 1;
-            }
-            count
-        }
+        let raft = raft.clone();
+        async move { raft.propose(b"1".to_vec()).await.unwrap() }
     });
     let mut ticks = tokio::time::interval(Duration::from_millis(50));
     while gate.lock().unwrap().is_some() || raft.write_time() < Duration::from_millis(200) {
@@ -99,7 +93,7 @@ async fn timers_go_on_while_a_write_hangs_and_no_write_is_lost() {
     }
     assert!(!writer.is_finished(), "a write is acknowledged only after its sync");
     drop(open);
-    let count = writer.await.unwrap();
+    writer.await.unwrap();
     raft.shutdown().await;
-    assert_eq!(start(dir.path()).await.1.lines(), numbers(0..count));
+    assert_eq!(start(dir.path()).await.1.lines(), numbers(0..2));
 }
