@@ -10,8 +10,8 @@ instance share CPU 1. All proxies run at once and are measured in turn, round by
 alike; the tables show medians, also of the ratios within each round. CPU is user and system time of the proxy's processes, all threads included. The sidecar follows a router
 rule, starts a trace for each request, and has its metrics and its error log on. What is not installed is left out.
 
-Tables: `http1`; `chunked`, the same with answers of no stated length; `http2`; `grpc`; and `mtls`, calls over HTTP/1.1 to an instance with
-TLS that verifies the proxy's certificate.
+Tables: `mixed`, see MIXED; `http1`; `chunked`, the same with answers of no stated length; `http2`; `grpc`; and `mtls`, calls over
+HTTP/1.1 to an instance with TLS that verifies the proxy's certificate.
 """
 
 import argparse
@@ -30,9 +30,20 @@ import time
 import urllib.request
 
 BODY = "x" * 100
-TABLES = ["http1", "chunked", "http2", "grpc", "mtls"]
+TABLES = ["mixed", "http1", "chunked", "http2", "grpc", "mtls"]
 # A gRPC message: not compressed, 4 bytes long.
 MESSAGE = b"\0\0\0\0\4abcd"
+# The requests of `mixed`, in random order. A quarter each, independently: POST with 1 KB, a cookie of 2 KB, a chunked response.
+MIXED = """local requests = {}
+function init()
+  for n = 0, 63 do
+    local posts, is_large, is_chunked = n % 4 == 0, math.floor(n / 4) % 4 == 0, n < 16
+    local headers = is_large and {Cookie = "a=" .. string.rep("c", 2048)} or {}
+    requests[n + 1] = wrk.format(posts and "POST" or "GET", is_chunked and "/chunked" or "/", headers, posts and string.rep("b", 1024) or nil)
+  end
+end
+function request() return requests[math.random(#requests)] end
+"""
 
 
 def free_port():
@@ -140,18 +151,19 @@ backend web
 
 def instance(table, port, files):
     """nginx as the instance."""
-    listen = {"http1": "", "chunked": "", "http2": "http2", "grpc": "http2", "mtls": "ssl"}[table]
+    listen = {"http2": "http2", "grpc": "http2", "mtls": "ssl"}.get(table, "")
     answer = f"return 200 '{BODY}';"
     if table == "grpc":
         answer = f"default_type application/grpc; add_trailer grpc-status 0 always; {answer}"
+    # A filter that may change the body makes its length unknown.
+    chunked = f"sub_filter_types *; sub_filter y z; {answer}"
     if table == "chunked":
-        # A filter that may change the body makes its length unknown.
-        answer = f"sub_filter_types *; sub_filter y z; {answer}"
+        answer = chunked
     tls = ""
     if table == "mtls":
         tls = f"ssl_certificate {files['web']}; ssl_certificate_key {files['web']}; " \
               f"ssl_client_certificate {files['root']}; ssl_verify_client on; "
-    return f"server {{ listen 127.0.0.1:{port} {listen}; {tls}location / {{ {answer} }} }}"
+    return f"server {{ listen 127.0.0.1:{port} {listen}; {tls}location / {{ {answer} }} location /chunked {{ {chunked} }} }}"
 
 
 def nginx(table, port, instance, files):
@@ -253,9 +265,11 @@ def microseconds(text):
     return float(number) * {"us": 1, "ms": 1e3, "s": 1e6}[unit]
 
 
-def wrk(port, connections, seconds):
+def wrk(port, connections, seconds, script):
     """Returns the number of requests, requests per second, and the 50th and 99th percentile of the latency."""
     command = ["taskset", "-c", "1", "wrk", "-t1", f"-c{connections}", f"-d{seconds}s", "--latency"]
+    if script:
+        command += ["--script", script]
     text = subprocess.run([*command, f"http://127.0.0.1:{port}/"], capture_output=True, text=True, check=True).stdout
     errors = re.search(r"Non-2xx or 3xx responses: (\d+)", text) or re.search(r"Socket errors: (.*)", text)
     if errors:
@@ -325,9 +339,10 @@ def measure(table, args, processes, registry):
     for name, port, _ in subjects:
         wait_for(name, port)
         print(f"  {name} has port {port}", file=sys.stderr)
-    message = processes.write("message", MESSAGE) if table == "grpc" else None
-    uses_wrk = table in ("http1", "chunked", "mtls")
-    load = wrk if uses_wrk else lambda port, connections, seconds: h2load(port, connections, seconds, message)
+    requests = {"grpc": MESSAGE, "mixed": MIXED}.get(table)
+    requests = requests and processes.write("requests", requests)
+    uses_wrk = table not in ("http2", "grpc")
+    load = lambda port, connections, seconds: (wrk if uses_wrk else h2load)(port, connections, seconds, requests)
     time.sleep(1)
     idle = {name: resident_kb(family(pid)) for name, _, pid in subjects if pid}
     loaded, alone = ({name: [] for name, _, _ in subjects} for _ in range(2))
