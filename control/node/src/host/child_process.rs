@@ -141,8 +141,8 @@ impl ChildProcess {
         Ok(status)
     }
 
-    /// Stops the program and everything that it started: SIGTERM, then SIGKILL after [`GRACE`]. Returns when all
-    /// processes are gone, at the latest [`KILLED_MAX`] after the kill. Does nothing if the program has exited by
+    /// Stops the program and everything that it started: SIGTERM, then SIGKILL after `GRACE`. Returns when all
+    /// processes are gone, at the latest `KILLED_MAX` after the kill. Does nothing if the program has exited by
     /// itself.
     ///
     /// # Errors
