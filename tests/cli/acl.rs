@@ -150,8 +150,9 @@ fn a_token_has_an_expiration_time() {
 }
 
 #[test]
+#[ignore = "needs openssl: cargo verify"]
 fn login_needs_a_valid_jwt_and_a_binding_rule_that_matches() {
-    let Some(program) = needs::program("openssl") else { return };
+    let program = needs::program("openssl");
     let node = denying_node();
     let folder = tempfile::tempdir().expect("a temporary folder can be made");
     let file = |name: &str| folder.path().join(name).display().to_string();

@@ -18,8 +18,9 @@ fn on_terminal(shop: &Shop, line: &str, after: &str, keys: &str) -> (Option<i32>
 }
 
 #[test]
+#[ignore = "needs script: cargo verify"]
 fn what_cannot_be_undone_is_asked_first() {
-    let Some(_) = needs::program("script") else { return };
+    needs::program("script");
     let shop = Shop::open();
     let answer = |line: &str, keys| on_terminal(&shop, &format!("echo ready; callboard {line}"), "ready", keys);
     for (line, question) in [
@@ -44,8 +45,9 @@ fn what_cannot_be_undone_is_asked_first() {
 }
 
 #[test]
+#[ignore = "needs script: cargo verify"]
 fn tables_have_colour_and_fit() {
-    let Some(_) = needs::program("script") else { return };
+    needs::program("script");
     let shop = Shop::open();
     let screen = |line: &str| on_terminal(&shop, line, "", "").1;
     assert!(screen("callboard services get web").contains("\u{1b}[31mcritical"));

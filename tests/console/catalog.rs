@@ -7,11 +7,13 @@ use serde_json::json;
 use crate::harness::run;
 
 #[test]
+#[ignore = "needs Chromium: cargo verify"]
 fn services_and_nodes_are_shown_and_found() {
     run("pages.mjs", Node::dev(), &[]);
 }
 
 #[test]
+#[ignore = "needs Chromium: cargo verify"]
 fn pages_lead_with_the_success_rate_and_name_failing_instances() {
     let node = Node::dev();
     let _service = FailingService::start(node.http);
@@ -19,27 +21,32 @@ fn pages_lead_with_the_success_rate_and_name_failing_instances() {
 }
 
 #[test]
+#[ignore = "needs Chromium: cargo verify"]
 fn operators_change_instances_and_rules() {
     run("actions.mjs", Node::dev(), &[]);
 }
 
 #[test]
+#[ignore = "needs Chromium: cargo verify"]
 fn text_of_users_stays_text() {
     run("text.mjs", Node::dev(), &[]);
 }
 
 #[test]
+#[ignore = "needs Chromium: cargo verify"]
 fn all_files_together_are_small() {
     run("size.mjs", Node::dev(), &[]);
 }
 
 #[test]
+#[ignore = "needs Chromium: cargo verify"]
 fn the_page_survives_its_server() {
     let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
     run("restart.mjs", Node::durable(folder.path()), &[]);
 }
 
 #[test]
+#[ignore = "needs Chromium: cargo verify"]
 fn a_token_shows_what_it_may_do() {
     let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
     let node = Node::guarded(folder.path(), json!({"default_policy": "deny"}));

@@ -1,7 +1,7 @@
 //! The console at three servers and a client agent, with traffic through sidecars.
 //!
-//! `CALLBOARD_CONSOLE=5m` adds the long runs: every action by mouse and by keyboard among 3,000 instances, and the figures
-//! of a tab that stays open for that time.
+//! The long tests try every action by mouse and by keyboard among 3,000 instances, and measure a tab that stays
+//! open for five minutes, or for the time in `CALLBOARD_CONSOLE`.
 
 use std::process::Command;
 use std::time::Duration;
@@ -28,7 +28,7 @@ fn run(script: &str, acl: &Value, variables: &[(&str, &str)]) {
     members[1..].iter().for_each(|member| member.join(&members[0]));
     members.iter().for_each(wait_for_leader);
     members[..3].iter_mut().for_each(Member::keep_ports);
-    let Some(mut command) = command(script, members[0].http.address) else { return };
+    let mut command = command(script, members[0].http.address);
     let mut sidecars = Vec::new();
     converse(command.arg(MANAGEMENT).envs(variables.iter().copied()), |words| match words {
         ["sidecar", flags @ ..] => {
@@ -50,52 +50,51 @@ fn run(script: &str, acl: &Value, variables: &[(&str, &str)]) {
     });
 }
 
-/// The length of the long runs, if they are wanted.
-fn long() -> Option<Duration> {
-    let length = length::from_env("CALLBOARD_CONSOLE", Duration::ZERO).unwrap_or_else(|error| panic!("{error}"));
-    (!length.is_zero()).then_some(length)
-}
-
 /// Runs a script among 3,000 instances, by mouse and by keyboard.
 fn run_in_fleet(script: &str, acl: &Value) {
-    if long().is_some() {
-        for input in ["mouse", "keyboard"] {
-            run(script, acl, &[("CALLBOARD_CONSOLE_INPUT", input)]);
-        }
+    for input in ["mouse", "keyboard"] {
+        run(script, acl, &[("CALLBOARD_CONSOLE_INPUT", input)]);
     }
 }
 
 #[test]
+#[ignore = "needs Chromium: cargo verify"]
 fn traffic_is_shown_at_every_node_and_survives_the_leader() {
     run("traffic.mjs", &json!({}), &[]);
 }
 
 #[test]
+#[ignore = "takes minutes: cargo verify long console"]
 fn long_traffic() {
     run_in_fleet("traffic.mjs", &json!({}));
 }
 
 #[test]
+#[ignore = "takes minutes: cargo verify long console"]
 fn long_instances_and_rules() {
     run_in_fleet("actions.mjs", &json!({}));
 }
 
 #[test]
+#[ignore = "takes minutes: cargo verify long console"]
 fn long_keys() {
     run_in_fleet("keys.mjs", &json!({}));
 }
 
 #[test]
+#[ignore = "takes minutes: cargo verify long console"]
 fn long_sessions_events_and_intentions() {
     run_in_fleet("cluster.mjs", &json!({}));
 }
 
 #[test]
+#[ignore = "takes minutes: cargo verify long console"]
 fn long_servers() {
     run_in_fleet("servers.mjs", &json!({}));
 }
 
 #[test]
+#[ignore = "takes minutes: cargo verify long console"]
 fn long_access_control() {
     // The harness joins the members without a token, before there is a leader.
     let recovery = "9a1c6a52-7d0e-4b7b-8a55-3f2f6c1d0e44";
@@ -105,15 +104,15 @@ fn long_access_control() {
 }
 
 #[test]
+#[ignore = "takes minutes: cargo verify long console"]
 fn long_every_page_at_three_widths() {
-    if long().is_some() {
-        run("widths.mjs", &json!({}), &[("CALLBOARD_CONSOLE_INPUT", "mouse")]);
-    }
+    run("widths.mjs", &json!({}), &[("CALLBOARD_CONSOLE_INPUT", "mouse")]);
 }
 
 #[test]
+#[ignore = "takes minutes: cargo verify long console"]
 fn long_figures() {
-    if let Some(length) = long() {
-        run("figures.mjs", &json!({}), &[("CALLBOARD_CONSOLE_SECONDS", &length.as_secs().to_string())]);
-    }
+    let length =
+        length::from_env("CALLBOARD_CONSOLE", Duration::from_secs(300)).unwrap_or_else(|error| panic!("{error}"));
+    run("figures.mjs", &json!({}), &[("CALLBOARD_CONSOLE_SECONDS", &length.as_secs().to_string())]);
 }

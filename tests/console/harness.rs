@@ -20,7 +20,7 @@ const SCRIPT_MAX: Duration = Duration::from_secs(180);
 /// # Panics
 /// When the script fails, with its output.
 pub(crate) fn run(script: &str, node: Node, arguments: &[&str]) {
-    let Some(mut command) = command(script, node.http.address) else { return };
+    let mut command = command(script, node.http.address);
     let mut node = Some(node);
     converse(command.args(arguments), |words| {
         match words {
@@ -32,13 +32,13 @@ pub(crate) fn run(script: &str, node: Node, arguments: &[&str]) {
     });
 }
 
-/// The command for a script of this folder; none if a tool is missing.
-pub(crate) fn command(script: &str, node: SocketAddr) -> Option<Command> {
-    needs::program("chromium")?;
-    let mut command = Command::new(needs::program("node")?);
+/// The command for a script of this folder.
+pub(crate) fn command(script: &str, node: SocketAddr) -> Command {
+    needs::program("chromium");
+    let mut command = Command::new(needs::program("node"));
     command.arg(workspace().join("tests/console").join(script)).arg(format!("http://{node}"));
-    command.env("CALLBOARD_NPM_MODULES", needs::npm_modules()?);
-    Some(command)
+    command.env("CALLBOARD_NPM_MODULES", needs::npm_modules());
+    command
 }
 
 /// Runs a script. `answer` gets the words of each line that it prints, and may return a line for it. Lines that begin with
@@ -51,7 +51,7 @@ pub(crate) fn converse(command: &mut Command, mut answer: impl FnMut(&[&str]) ->
     let (mut process, mut input) = Process::with_input(command);
     while let Some(line) = process.line_if_any(SCRIPT_MAX) {
         if let Some(figure) = line.strip_prefix("# ") {
-            println!("{figure}");
+            println!("figure: {figure}");
         } else if let Some(reply) = answer(&line.split(' ').collect::<Vec<_>>()) {
             // In one piece, because the script takes what has arrived for a line.
             input
@@ -65,8 +65,10 @@ pub(crate) fn converse(command: &mut Command, mut answer: impl FnMut(&[&str]) ->
 
 /// Checks the types that the console's sources declare in their comments.
 #[test]
+#[ignore = "needs Node.js: cargo verify"]
 fn the_declared_types_hold() {
-    let (Some(program), Some(modules)) = (needs::program("node"), needs::npm_modules()) else { return };
+    let program = needs::program("node");
+    let modules = needs::npm_modules();
     let compiler = modules.join("typescript/bin/tsc");
     assert!(compiler.is_file(), "{} is missing; `cargo verify install` installs it", compiler.display());
     let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");

@@ -2,7 +2,7 @@
 //! VictoriaMetrics. Each discovers, relabels by tag and meta, scrapes three instances, and drops one within its refresh
 //! when that one is deregistered. Where the Prometheus at hand is built without Consul discovery, the test makes that
 //! part's requests and everything else is Prometheus all the same; VictoriaMetrics makes its own.
-#![allow(clippy::print_stderr, clippy::print_stdout, reason = "the suite prints figures and skipped parts")]
+#![allow(clippy::print_stdout, reason = "the suite prints figures")]
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -28,22 +28,25 @@ use crate::{file, free_port};
 const STATE_MAX: Duration = Duration::from_secs(40);
 
 #[test]
+#[ignore = "needs prometheus: cargo verify"]
 fn prometheus_discovers_scrapes_and_drops_instances() {
     let named = std::env::var_os("CALLBOARD_PROMETHEUS").map(PathBuf::from);
-    let Some(program) = named.or_else(|| needs::program("prometheus")) else { return };
+    let program = named.unwrap_or_else(|| needs::program("prometheus"));
     let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
     let services = Services::start("Prometheus", folder.path());
     let port = free_port();
     let http = services.node.http;
     let mut process = prometheus(&program, folder.path(), port, "prometheus.yml", &http);
-    let refused = wait::within(Duration::from_secs(3), || (!process.is_alive()).then_some(())).is_some();
+    let is_ready = || {
+        Http::new(([127, 0, 0, 1], port).into()).request("GET", "/-/ready", b"").is_ok_and(|reply| reply.status == 200)
+    };
+    wait::until_true("Prometheus to be ready or to exit", STATE_MAX, || !process.is_alive() || is_ready());
+    let refused = !process.is_alive();
     let mut stand_in = None;
     if refused {
         let _ = process.wait(STATE_MAX);
         assert!(process.stderr().contains("field consul_sd_configs not found"), "{}", process.stderr());
-        eprintln!(
-            "skipped: this Prometheus has no consul_sd_configs, as Debian's; the test sends the discovery requests instead. CALLBOARD_PROMETHEUS sets another program"
-        );
+        // Debian's build lacks Consul discovery. `CALLBOARD_PROMETHEUS` names another binary.
         stand_in = Some(StandIn::start(http.with_token(TOKEN), folder.path().join("targets.json")));
         process = prometheus(&program, folder.path(), port, "prometheus_file.yml", &http);
     }
@@ -62,8 +65,9 @@ fn prometheus_discovers_scrapes_and_drops_instances() {
 }
 
 #[test]
+#[ignore = "needs victoria-metrics: cargo verify"]
 fn victoria_metrics_discovers_scrapes_and_drops_instances() {
-    let Some(program) = needs::program("victoria-metrics") else { return };
+    let program = needs::program("victoria-metrics");
     let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
     let services = Services::start("VictoriaMetrics", folder.path());
     let port = free_port();

@@ -20,8 +20,9 @@ use crate::page::Client;
 const STEP: Duration = Duration::from_secs(40);
 
 #[test]
+#[ignore = "needs Go: cargo verify"]
 fn the_go_client_registers_locks_configures_and_watches() {
-    let Some(program) = needs::go("callboard-interop-go") else { return };
+    let program = needs::go("callboard-interop-go");
     let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
     let node = node_for("Go client", folder.path());
     let mut command = Command::new(program);
@@ -52,8 +53,9 @@ fn the_go_client_registers_locks_configures_and_watches() {
 
 /// Terraform plans a change of every value that comes back in another form.
 #[test]
+#[ignore = "needs Go: cargo verify"]
 fn terraform_reads_each_resource_as_it_was_written() {
-    let Some(program) = needs::go("callboard-interop-go") else { return };
+    let program = needs::go("callboard-interop-go");
     let tokens = format!("tokens {{ initial_management = \"{MANAGEMENT}\" }}");
     let node = Node::dev_with(&["-hcl", &format!("acl {{ enabled = true default_policy = \"deny\" {tokens} }}")]);
     let mut command = Command::new(program);
@@ -72,8 +74,9 @@ fn terraform_reads_each_resource_as_it_was_written() {
 }
 
 #[test]
+#[ignore = "needs Go: cargo verify"]
 fn consul_template_renders_all_functions() {
-    let Some(program) = needs::go("consul-template") else { return };
+    let program = needs::go("consul-template");
     let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
     let node = node_for("consul-template", folder.path());
     let put = |key: &str, value: &str| drop(node.http.put(&format!("/v1/kv/template/{key}"), value).ok());

@@ -63,8 +63,9 @@ fn agree(what: &str, proxy: &Http, path: &str, balancer: &Balancer, ask: impl Fn
 }
 
 #[test]
+#[ignore = "needs nginx: cargo verify"]
 fn nginx_and_the_sdk_select_the_same_server_for_a_key() {
-    let Some(program) = needs::program("nginx") else { return };
+    let program = needs::program("nginx");
     let caches = Caches::start();
     let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
     let port = free_port();
@@ -93,8 +94,9 @@ fn nginx_and_the_sdk_select_the_same_server_for_a_key() {
 }
 
 #[test]
+#[ignore = "needs Envoy: cargo verify"]
 fn envoy_and_the_sdk_select_the_same_server_for_a_key() {
-    let Some(program) = needs::envoy() else { return };
+    let program = needs::envoy();
     let caches = Caches::start();
     let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
     let port = free_port();

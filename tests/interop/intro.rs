@@ -19,17 +19,20 @@ use crate::{file, free_port};
 const STEP: Duration = Duration::from_secs(20);
 
 #[test]
+#[ignore = "needs Python packages and Redis: cargo verify"]
 fn the_introduction_runs_with_python_consul() {
     introduction("python-consul");
 }
 
 #[test]
+#[ignore = "needs Python packages and Redis: cargo verify"]
 fn the_introduction_runs_with_py_consul() {
     introduction("py-consul");
 }
 
 fn introduction(package: &str) {
-    let (Some(python), Some(redis_server)) = (needs::python(package), needs::program("redis-server")) else { return };
+    let python = needs::python(package);
+    let redis_server = needs::program("redis-server");
     let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
     // python-consul lists the services of the agent without its token.
     let (node, token) = match package {
@@ -70,8 +73,9 @@ fn introduction(package: &str) {
 
 /// The name disappears when the check fails, before the service is deregistered.
 #[test]
+#[ignore = "needs redis-server: cargo verify"]
 fn dns_omits_a_stopped_redis() {
-    let Some(redis_server) = needs::program("redis-server") else { return };
+    let redis_server = needs::program("redis-server");
     let node = Node::dev();
     let port = free_port();
     let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");

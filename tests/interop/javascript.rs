@@ -17,21 +17,21 @@ use crate::methods::{self, Guest};
 use crate::page::Client;
 
 #[test]
+#[ignore = "needs Node.js: cargo verify"]
 fn the_watch_of_node_consul_reports_changes_only() {
     let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
     let node = node_for("npm package consul, watch", folder.path());
     let port = node.http.address.port().to_string();
-    let Some(said) = run("node_consul.mjs", &[&port, guarded::TOKEN]) else { return };
+    let said = run("node_consul.mjs", &[&port, guarded::TOKEN]);
     assert!(said.ends_with("done\n"), "the script runs to its end");
     let mut client = Client::new("npm package consul, watch").version(&version());
-    client.did(
-        "the watch reports a service as absent, registered, critical, passing and deregistered, each within a second",
-    );
+    client.did("the watch reports a service as absent, registered, critical, passing and deregistered");
     client.did("the watch is not woken by identical writes or by other services");
     client.hold();
 }
 
 #[test]
+#[ignore = "needs Node.js: cargo verify"]
 fn every_method_of_node_consul_is_compatible() {
     let node = Node::dev_with(&["-enable-script-checks"]);
     let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
@@ -40,7 +40,7 @@ fn every_method_of_node_consul_is_compatible() {
     let settings = json!({"http": node.http.address.port(), "acl": guarded.http.address.port(), "token": methods::TOKEN,
         "joined": guest.gossip});
     let paths = description::paths(&node.http, None);
-    let Some(said) = run("node_methods.mjs", &[&settings.to_string()]) else { return };
+    let said = run("node_methods.mjs", &[&settings.to_string()]);
     let mut client = Client::new("npm package consul, every method").version(&version());
     client.methods(&said, &paths);
     client.hold();
@@ -48,15 +48,15 @@ fn every_method_of_node_consul_is_compatible() {
 
 /// Returns the version of the package.
 fn version() -> String {
-    let path = needs::npm_modules().expect("the package is installed").join("consul/package.json");
+    let path = needs::npm_modules().join("consul/package.json");
     let text = std::fs::read_to_string(path).expect("reading package.json succeeds");
     let package: Value = serde_json::from_str(&text).expect("package.json is valid");
     package["version"].as_str().expect("package.json contains the version").to_owned()
 }
 
-/// Runs a script with the package, prints its figures, and returns its output; `None` if the package is missing.
-fn run(script: &str, arguments: &[&str]) -> Option<String> {
-    let (program, modules) = (needs::program("node")?, needs::npm_modules()?);
+/// Runs a script with the package, prints its figures, and returns its output.
+fn run(script: &str, arguments: &[&str]) -> String {
+    let (program, modules) = (needs::program("node"), needs::npm_modules());
     let mut command = Command::new(program);
     command.arg(file(script)).arg(modules).args(arguments);
     let mut process = Process::start(&mut command);
@@ -66,5 +66,5 @@ fn run(script: &str, arguments: &[&str]) -> Option<String> {
     for line in said.lines().filter(|line| line.starts_with("figure:")) {
         println!("{line}");
     }
-    Some(said)
+    said
 }

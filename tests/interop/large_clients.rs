@@ -1,4 +1,4 @@
-//! Clients that take minutes to install or to run. They run with `CALLBOARD_ALL_CLIENTS=1`, and install themselves into `.cache`.
+//! Clients that take minutes to install or to run. They install themselves into `.cache`.
 #![allow(clippy::print_stdout, reason = "the suite prints figures")]
 
 use std::path::PathBuf;
@@ -18,24 +18,20 @@ const LIMIT: Duration = Duration::from_secs(180);
 const ANSIBLE: &str = "12.3.0";
 const PY_CONSUL: &str = "1.8.0";
 
-/// The folder for a client; none if these tests are not wanted.
-fn cache(name: &str) -> Option<PathBuf> {
-    if std::env::var_os("CALLBOARD_ALL_CLIENTS").is_none() {
-        println!("skipped: {name}, because CALLBOARD_ALL_CLIENTS is not set");
-        return None;
-    }
-    Some(binaries::workspace().join(".cache").join(name))
+/// The directory into which a client is installed.
+fn cache(name: &str) -> PathBuf {
+    binaries::workspace().join(".cache").join(name)
 }
 
 /// The programs of a Python environment with these packages.
-fn python_with(name: &str, packages: &[&str]) -> Option<PathBuf> {
-    let folder = cache(name)?;
+fn python_with(name: &str, packages: &[&str]) -> PathBuf {
+    let folder = cache(name);
     if !folder.join("bin/pip").exists() {
         succeed(Command::new("python3").args(["-m", "venv"]).arg(&folder));
     }
     let install = ["-m", "pip", "install", "--quiet", "--no-compile"];
     succeed(Command::new(folder.join("bin/python")).args(install).args(packages));
-    Some(folder.join("bin"))
+    folder.join("bin")
 }
 
 #[track_caller]
@@ -47,9 +43,10 @@ fn succeed(command: &mut Command) -> String {
 }
 
 #[test]
-fn ansible_creates_changes_and_removes_everything() {
+#[ignore = "installs a large client: cargo verify long clients"]
+fn long_ansible_creates_changes_and_removes_everything() {
     // The module `consul` extends a class that py-consul 1.8 does not have.
-    let Some(programs) = python_with("ansible", &["py-consul==1.2.4", &format!("ansible=={ANSIBLE}")]) else { return };
+    let programs = python_with("ansible", &["py-consul==1.2.4", &format!("ansible=={ANSIBLE}")]);
     let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
     let node = Node::guarded(folder.path(), json!({"default_policy": "deny"}));
     let key = succeed(Command::new("sh").args(["-c", "openssl genrsa 2048 | openssl rsa -pubout"]));
@@ -65,10 +62,9 @@ fn ansible_creates_changes_and_removes_everything() {
 }
 
 #[test]
-fn the_suite_of_py_consul_passes() {
-    let Some(programs) = python_with("py-consul-suite", &["aiohttp", "pytest", "pytest-asyncio", "requests"]) else {
-        return;
-    };
+#[ignore = "installs a large client: cargo verify long clients"]
+fn long_the_suite_of_py_consul_passes() {
+    let programs = python_with("py-consul-suite", &["aiohttp", "pytest", "pytest-asyncio", "requests"]);
     let (python, folder) =
         (programs.join("python"), tempfile::tempdir().expect("creating a temporary folder succeeds"));
     let download = ["-m", "pip", "download", "--no-deps", "--no-binary=py-consul", &format!("py-consul=={PY_CONSUL}")];
@@ -77,7 +73,7 @@ fn the_suite_of_py_consul_passes() {
     succeed(Command::new("tar").args(["--strip-components=1", "-xf", &archive]).current_dir(&folder));
     std::fs::copy(file("py_consul_nodes.py"), folder.path().join("conftest.py")).expect("copying succeeds");
     // Its checks name a fixed port, so it gets a network of its own.
-    let network = callboard_tests::namespace::Namespace::make("py-consul").expect("root creates a network namespace");
+    let network = callboard_tests::namespace::Namespace::make("py-consul");
     let mut suite = network.inside(&python);
     suite.args(["-m", "pytest", "-q", "--tb=short", "-o", "addopts="]).env("CALLBOARD", binaries::control());
     let said = succeed(suite.current_dir(&folder));
@@ -85,8 +81,9 @@ fn the_suite_of_py_consul_passes() {
 }
 
 #[test]
-fn the_java_client_works_over_tls_and_through_an_outage() {
-    let Some(libraries) = cache("java-consul-client") else { return };
+#[ignore = "installs a large client: cargo verify long clients"]
+fn long_the_java_client_works_over_tls_and_through_an_outage() {
+    let libraries = cache("java-consul-client");
     let fetch = ["-q", "-B", "dependency:copy-dependencies", &format!("-DoutputDirectory={}", libraries.display())];
     succeed(Command::new("mvn").args(fetch).current_dir(file("java_client")));
     let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");

@@ -22,12 +22,14 @@ use crate::page::{Client, version_of};
 const SCRIPT_MAX: Duration = Duration::from_secs(120);
 
 #[test]
+#[ignore = "needs Python packages: cargo verify"]
 fn every_method_of_python_consul_is_compatible() {
     let node = Node::dev_with(&["-enable-script-checks"]);
     every_method("python-consul", "python_consul.py", &json!({"http": node.http.address.port()}));
 }
 
 #[test]
+#[ignore = "needs Python packages: cargo verify"]
 fn every_method_of_py_consul_is_compatible() {
     let node = Node::dev_with(&["-enable-script-checks"]);
     let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
@@ -70,7 +72,7 @@ impl Guest {
 
 /// Runs a script with the Python environment of `package`, prints its figures, and writes the section of the page.
 fn every_method(package: &str, script: &str, settings: &Value) {
-    let Some(python) = needs::python(package) else { return };
+    let python = needs::python(package);
     // Read before the script runs, because its last case stops the node.
     let port =
         settings["http"].as_u64().and_then(|port| u16::try_from(port).ok()).expect("the settings contain a port");

@@ -41,8 +41,9 @@ fn promtool(program: &Path, arguments: &[&str]) {
 }
 
 #[test]
+#[ignore = "needs promtool: cargo verify"]
 fn alerts_fire_when_they_should() {
-    let Some(program) = needs::program("promtool") else { return };
+    let program = needs::program("promtool");
     let alerts = workspace().join("control/monitoring/alerts.yml");
     promtool(&program, &["check", "rules", &alerts.to_string_lossy()]);
     let tests = tempfile::NamedTempFile::new().expect("creating a temporary file succeeds");

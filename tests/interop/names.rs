@@ -22,8 +22,9 @@ use crate::{file, free_port};
 const STATE_MAX: Duration = Duration::from_secs(30);
 
 #[test]
+#[ignore = "needs haproxy: cargo verify"]
 fn haproxy_follows_the_records_of_a_service() {
-    let Some(program) = needs::program("haproxy") else { return };
+    let program = needs::program("haproxy");
     let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
     let node = node_for(HAPROXY, &folder.path().join("node"));
     let backends = [Backend::start("one"), Backend::start("two"), Backend::start("three")];
@@ -74,8 +75,9 @@ fn haproxy_follows_the_records_of_a_service() {
 
 /// As with containers behind one address, which differ by their ports only.
 #[test]
+#[ignore = "needs haproxy: cargo verify"]
 fn haproxy_uses_ten_instances_on_one_address() {
-    let Some(program) = needs::program("haproxy") else { return };
+    let program = needs::program("haproxy");
     let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
     // HAProxy finds the restarted node by its port.
     let node = Node::durable_with(&folder.path().join("data"), &["-dns-port", &free_port().to_string()]);
@@ -148,8 +150,10 @@ impl Proxy {
 }
 
 #[test]
+#[ignore = "needs dnsmasq and dig: cargo verify"]
 fn dnsmasq_forwards_the_domain() {
-    let (Some(program), Some(dig)) = (needs::program("dnsmasq"), needs::program("dig")) else { return };
+    let program = needs::program("dnsmasq");
+    let dig = needs::program("dig");
     let node = services();
     let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
     let port = free_port();
@@ -191,8 +195,9 @@ fn dnsmasq_forwards_the_domain() {
 
 /// Every form of a name that the node answers.
 #[test]
+#[ignore = "needs dig: cargo verify"]
 fn dig_finds_every_form_of_a_name() {
-    let Some(dig) = needs::program("dig") else { return };
+    let dig = needs::program("dig");
     let node = services();
     let port = node.dns().address.port();
     let target = "0a010203.addr.dc1.consul.";

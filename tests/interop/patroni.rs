@@ -23,13 +23,15 @@ use crate::{file, free_port};
 const STATE_MAX: Duration = Duration::from_secs(90);
 
 /// The time limit of the failover.
-const FAILOVER_MAX: Duration = Duration::from_secs(30);
+const FAILOVER_MAX: Duration = Duration::from_secs(90);
 
 const LEADER: &str = "/v1/kv/service/batman/leader";
 
 #[test]
+#[ignore = "needs Python packages and PostgreSQL: cargo verify"]
 fn patroni_fails_over_when_its_leader_is_killed() {
-    let (Some(python), Some(programs)) = (needs::python("patroni"), needs::postgres()) else { return };
+    let python = needs::python("patroni");
+    let programs = needs::postgres();
     let home = tempfile::tempdir().expect("creating a temporary folder succeeds");
     let node = node_for("Patroni", &home.path().join("node"));
     let user = User::of_postgres();

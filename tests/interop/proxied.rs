@@ -32,8 +32,9 @@ fn output(command: &mut Command) -> Result<String, String> {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL: cargo verify"]
 fn psql_reaches_a_database_on_a_unix_socket() {
-    let Some(programs) = needs::postgres() else { return };
+    let programs = needs::postgres();
     let home = tempfile::tempdir().expect("creating a temporary folder succeeds");
     std::fs::set_permissions(home.path(), PermissionsExt::from_mode(0o755)).expect("setting the mode succeeds");
     let (folder, user) = (home.path().join("db"), User::of_postgres());
@@ -58,10 +59,10 @@ fn psql_reaches_a_database_on_a_unix_socket() {
 }
 
 #[test]
+#[ignore = "needs redis-server and redis-benchmark: cargo verify"]
 fn redis_benchmark_runs_through_the_sidecar() {
-    let (Some(server), Some(benchmark)) = (needs::program("redis-server"), needs::program("redis-benchmark")) else {
-        return;
-    };
+    let server = needs::program("redis-server");
+    let benchmark = needs::program("redis-benchmark");
     let redis = free_port();
     let _server =
         Process::start(Command::new(server).args(["--port", &redis.to_string(), "--bind", "127.0.0.1", "--save", ""]));

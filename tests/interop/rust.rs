@@ -14,8 +14,9 @@ use crate::page::Client;
 const STEP: Duration = Duration::from_secs(40);
 
 #[test]
+#[ignore = "needs the crate rs-consul: cargo verify"]
 fn rs_consul_uses_keys_locks_registration_and_watches() {
-    let Some(program) = needs::rs_consul() else { return };
+    let program = needs::rs_consul();
     let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
     let node = node_for("rs-consul", folder.path());
     let mut command = Command::new(program);

@@ -37,28 +37,24 @@ const LEFT_OUT: [(&str, &str); 9] = [
 const DURATION_DEFAULT: Duration = Duration::from_secs(60);
 
 #[test]
+#[ignore = "needs root and Schemathesis: cargo verify"]
 fn every_response_conforms_to_the_description() {
-    tried("every_response_conforms_to_the_description", None);
+    tried(None);
 }
 
 #[test]
+#[ignore = "needs root and Schemathesis: cargo verify"]
 fn with_acls_every_response_conforms_to_the_description() {
-    tried("with_acls_every_response_conforms_to_the_description", Some(MANAGEMENT));
+    tried(Some(MANAGEMENT));
 }
 
 /// Tests a node, with ACLs if there is a management token: most requests send it, some send none or an invalid one.
-fn tried(name: &str, token: Option<&str>) {
-    let (Some(python), Some(_)) = (needs::python("schemathesis"), needs::program("ip")) else { return };
-    if !needs::is_root() {
-        return needs::missing("root, which creates a network namespace,");
-    }
+fn tried(token: Option<&str>) {
+    let python = needs::python("schemathesis");
     let length =
         length::from_env("CALLBOARD_SCHEMATHESIS", DURATION_DEFAULT).unwrap_or_else(|error| panic!("{error}")) / 2;
-    let seed = std::env::var("CALLBOARD_SEED").ok().and_then(|text| text.parse::<u32>().ok());
-    let seed = seed.unwrap_or(1);
-    println!("seed: {name} {seed} (CALLBOARD_SEED={seed} repeats it)");
+    let seed = callboard_tests::seed::seed();
     let network = Namespace::make(if token.is_some() { "schema-acl" } else { "schema" });
-    let network = network.expect("creating a network namespace succeeds");
     let mut command = network.inside(&binaries::control());
     command.args(["agent", "-dev", "-node", "n1", "-bind", "127.0.0.1", "-client", "127.0.0.1", "-dns-port", "-1"]);
     command.args(["-http-port", "8500"]);
@@ -81,6 +77,7 @@ fn tried(name: &str, token: Option<&str>) {
     let of = |word: &str| {
         said.lines().rfind(|line| line.contains(word)).unwrap_or("missing in the output").trim().to_owned()
     };
+    let name = if token.is_some() { "Schemathesis with ACLs" } else { "Schemathesis" };
     println!("figure: {name}: {} operations; {}; {}", of("Tested: "), of("generated"), of("statuses: "));
     assert!(status.success(), "{said}\n{}", tester.stderr());
     assert!(agent.is_alive(), "{}", agent.stderr());
@@ -125,7 +122,7 @@ fn tell(guarded: bool, selected: &str, version: &str) {
 }
 
 /// Returns the command that sends the requests.
-fn tester(network: &Namespace, python: &Path, folder: &Path, length: Duration, seed: u32) -> Command {
+fn tester(network: &Namespace, python: &Path, folder: &Path, length: Duration, seed: u64) -> Command {
     let mut command = network.inside(&python.with_file_name("st"));
     command.current_dir(folder).env("SCHEMATHESIS_HOOKS", file("schemathesis_hooks.py")).env("NO_COLOR", "1");
     command.args([

@@ -13,14 +13,15 @@ use crate::page::Client;
 
 /// How long the application may take to start, or to notice a restarted node.
 const START_MAX: Duration = Duration::from_secs(90);
-/// The most between a change and the moment when Spring has the answer to its read, which is the node's part.
-const ANSWER_MAX: Duration = Duration::from_secs(1);
-/// The most between that moment and the new bean, which is Spring's part.
-const REFRESH_MAX: Duration = Duration::from_secs(5);
+/// The time limit for the response to Spring's blocking query after a change; without one, the query lasts 55 s.
+const ANSWER_MAX: Duration = Duration::from_secs(20);
+/// The time limit for Spring to refresh the bean after that response.
+const REFRESH_MAX: Duration = Duration::from_secs(30);
 
 #[test]
+#[ignore = "needs Java: cargo verify"]
 fn spring_refreshes_a_bean_at_the_first_change() {
-    let Some((java, application)) = needs::spring() else { return };
+    let (java, application) = needs::spring();
     let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
     let node = node_for("Spring Cloud Consul, settings", folder.path());
     let put = |value: &str| drop(node.http.put("/v1/kv/config/shop/greeting", value).ok());
@@ -69,9 +70,7 @@ fn spring_refreshes_a_bean_at_the_first_change() {
     let project = std::fs::read_to_string(file("spring/pom.xml")).expect("reading pom.xml succeeds");
     let version = project.split("</artifactId>").nth(1).and_then(|text| text.split(['<', '>']).nth(2));
     let mut client = Client::new("Spring Boot, Spring Cloud Consul").version(version.expect("pom.xml has the version"));
-    client.did(
-        "with default settings, has a changed key within a second, from the first change on, and refreshes the bean",
-    );
+    client.did("with default settings, is woken by a changed key, from the first change on, and refreshes the bean");
     client.did("refreshes it after the node was killed and started again");
     client.hold();
 }

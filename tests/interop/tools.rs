@@ -15,8 +15,9 @@ use crate::page::Client;
 const PATIENCE: Duration = Duration::from_secs(30);
 
 #[test]
+#[ignore = "needs curl: cargo verify"]
 fn curl_uses_the_api() {
-    let Some(curl) = needs::program("curl") else { return };
+    let curl = needs::program("curl");
     let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
     let node = node_for("curl", folder.path());
     let base = format!("http://{}/v1", node.http.address);
@@ -77,8 +78,9 @@ fn curl_uses_the_api() {
 }
 
 #[test]
+#[ignore = "needs curl: cargo verify"]
 fn curl_uses_a_unix_socket() {
-    let Some(curl) = needs::program("curl") else { return };
+    let curl = needs::program("curl");
     if server_name() != "n1" {
         // The server beside a client agent has the same settings, and would take the socket.
         return;
@@ -98,8 +100,10 @@ fn curl_uses_a_unix_socket() {
 }
 
 #[test]
+#[ignore = "needs crypt-xordataexchange and gpg: cargo verify"]
 fn crypt_stores_encrypted_settings() {
-    let (Some(crypt), Some(gpg)) = (needs::program("crypt-xordataexchange"), needs::program("gpg")) else { return };
+    let crypt = needs::program("crypt-xordataexchange");
+    let gpg = needs::program("gpg");
     let node = Node::dev();
     let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
     let path = |name: &str| folder.path().join(name).display().to_string();

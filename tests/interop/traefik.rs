@@ -20,17 +20,19 @@ use crate::{file, free_port};
 const STATE_MAX: Duration = Duration::from_secs(40);
 
 #[test]
+#[ignore = "needs Traefik: cargo verify"]
 fn traefik_follows_the_catalog_by_blocking_queries() {
     follows_the_catalog(true);
 }
 
 #[test]
+#[ignore = "needs Traefik: cargo verify"]
 fn traefik_follows_the_catalog_by_polling() {
     follows_the_catalog(false);
 }
 
 fn follows_the_catalog(watch: bool) {
-    let Some(mut stage) = Stage::start(watch) else { return };
+    let mut stage = Stage::start(watch);
     let backends = [Backend::start("one"), Backend::start("two"), Backend::start("three")];
     let http = stage.node.http;
     let register = |number: usize, weight: u32| {
@@ -84,8 +86,9 @@ fn follows_the_catalog(watch: bool) {
 }
 
 #[test]
+#[ignore = "needs Traefik: cargo verify"]
 fn traefik_follows_its_keys() {
-    let Some(mut stage) = Stage::start(true) else { return };
+    let mut stage = Stage::start(true);
     let (first, second) = (Backend::start("first"), Backend::start("second"));
     let http = stage.node.http;
     let set = |key: &str, value: &str| {
@@ -122,8 +125,8 @@ struct Stage {
 }
 
 impl Stage {
-    fn start(watch: bool) -> Option<Self> {
-        let program = needs::traefik()?;
+    fn start(watch: bool) -> Self {
+        let program = needs::traefik();
         let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
         let node = node_for("Traefik", &folder.path().join("node"));
         // The key-value provider fails to start without its root key.
@@ -149,7 +152,7 @@ impl Stage {
             let overview: Value = serde_json::from_slice(&reply.body).unwrap_or_default();
             overview["providers"].as_array().is_some_and(|providers| providers.len() >= 2)
         });
-        Some(stage)
+        stage
     }
 
     /// The status of a request; `None` while there is no response.

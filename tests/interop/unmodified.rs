@@ -50,10 +50,10 @@ fn http(python: &Path) -> Stage {
     Stage::of(Command::new(python).arg("-B").arg(file("http_server.py")), "http")
 }
 
-fn grpc() -> Option<(Stage, PathBuf, PathBuf)> {
-    let (node, modules) = (needs::program("node")?, needs::npm_modules()?);
+fn grpc() -> (Stage, PathBuf, PathBuf) {
+    let (node, modules) = (needs::program("node"), needs::npm_modules());
     let stage = Stage::of(Command::new(&node).arg(file("grpc_js.mjs")).arg(&modules).arg("serve"), "grpc");
-    Some((stage, node, modules))
+    (stage, node, modules)
 }
 
 fn python_client(python: &Path, package: &str) -> Command {
@@ -63,8 +63,9 @@ fn python_client(python: &Path, package: &str) -> Command {
 }
 
 #[test]
+#[ignore = "needs Python packages: cargo verify"]
 fn python_clients_call_through_the_sidecar() {
-    let Some(python) = needs::python(PYTHON) else { return };
+    let python = needs::python(PYTHON);
     let stage = http(&python);
     for package in ["requests", "httpx", "aiohttp", "websockets"] {
         stage.passes(&mut python_client(&python, package));
@@ -72,25 +73,23 @@ fn python_clients_call_through_the_sidecar() {
 }
 
 #[test]
+#[ignore = "needs Python packages: cargo verify"]
 fn grpc_clients_call_through_the_sidecar() {
-    let Some((stage, node, modules)) = grpc() else { return };
+    let (stage, node, modules) = grpc();
     stage.passes(Command::new(node).arg(file("grpc_js.mjs")).arg(modules).arg("call"));
-    if let Some(python) = needs::python(PYTHON) {
-        stage.passes(&mut python_client(&python, "grpcio"));
-    }
+    stage.passes(&mut python_client(&needs::python(PYTHON), "grpcio"));
 }
 
 #[test]
-fn fetch_and_java_call_through_the_sidecar() {
-    let Some(python) = needs::python(PYTHON) else { return };
-    let stage = http(&python);
-    if let Some(node) = needs::program("node") {
-        stage.passes(Command::new(node).arg(file("fetch.mjs")));
-    }
-    // Java compiles the file itself, which needs a development kit. Without one it is never required.
-    if Command::new("javac").arg("-version").output().is_ok_and(|output| output.status.success()) {
-        stage.passes(Command::new("java").arg(file("Fetch.java")));
-    } else {
-        eprintln!("skipped: javac, which belongs to the Java development kit, is missing");
-    }
+#[ignore = "needs Python packages and Node.js: cargo verify"]
+fn fetch_calls_through_the_sidecar() {
+    http(&needs::python(PYTHON)).passes(Command::new(needs::program("node")).arg(file("fetch.mjs")));
+}
+
+#[test]
+#[ignore = "needs javac and Python packages: cargo verify"]
+fn java_calls_through_the_sidecar() {
+    // Java compiles the file itself, which needs a development kit.
+    needs::toolchain("javac");
+    http(&needs::python(PYTHON)).passes(Command::new("java").arg(file("Fetch.java")));
 }

@@ -63,8 +63,9 @@ fn finish(script: Child) -> String {
 }
 
 #[test]
+#[ignore = "needs Python packages: cargo verify"]
 fn grpc_in_python_follows_instances_and_rules() {
-    let Some(python) = needs::python("requests") else { return };
+    let python = needs::python("requests");
     let (one, other) = (node(), node());
     let scripts = [start(&python, "rules", &one, &[]), start(&python, "zones", &other, &["-zone", "x"])];
     scripts.into_iter().for_each(|script| drop(finish(script)));
@@ -77,8 +78,9 @@ fn grpc_in_python_follows_instances_and_rules() {
 }
 
 #[test]
+#[ignore = "needs Python packages: cargo verify"]
 fn calls_of_grpc_go_on_while_the_node_loses_its_data() {
-    let Some(python) = needs::python("requests") else { return };
+    let python = needs::python("requests");
     let node = node();
     let mut script = start(&python, "restart", &node, &[]);
     let mut said = BufReader::new(script.stdout.take().expect("the output is a pipe"));
@@ -93,8 +95,9 @@ fn calls_of_grpc_go_on_while_the_node_loses_its_data() {
 }
 
 #[test]
+#[ignore = "needs Python packages: cargo verify"]
 fn grpc_and_the_sdk_select_the_same_instance_for_a_key() {
-    let Some(python) = needs::python("requests") else { return };
+    let python = needs::python("requests");
     let node = node();
     let said: Value = serde_json::from_str(&finish(start(&python, "hashing", &node, &[]))).expect("the output is JSON");
     let mut ports: Vec<(&str, u16)> = Vec::new();
@@ -107,8 +110,9 @@ fn grpc_and_the_sdk_select_the_same_instance_for_a_key() {
 }
 
 #[test]
+#[ignore = "needs Python packages: cargo verify"]
 fn the_python_example_calls_a_server_with_the_sdk() {
-    let Some(python) = needs::python("requests") else { return };
+    let python = needs::python("requests");
     let node = node();
     let mut server = Command::new(binaries::example("grpc"));
     server.arg("--serve").env("CALLBOARD_HTTP_ADDR", format!("http://{}", node.http.address));
@@ -126,8 +130,9 @@ fn the_python_example_calls_a_server_with_the_sdk() {
 }
 
 #[test]
+#[ignore = "needs Envoy: cargo verify"]
 fn envoy_is_the_proxy_of_both_sides_of_a_call() {
-    let Some(program) = needs::envoy() else { return };
+    let program = needs::envoy();
     let (node, application) = (node(), Backend::start("hello"));
     node.http.put_json("/v1/config", &json!({"Kind": "service-defaults", "Name": "api", "Protocol": "http"}));
     let sidecar = |proxy: Value| json!({"SidecarService": {"Port": free_port(), "Proxy": proxy}});

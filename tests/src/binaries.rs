@@ -2,10 +2,11 @@
 //! target folder of the test; `cargo verify` builds them beforehand and passes the folder.
 
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 use std::sync::OnceLock;
 
 use crate::cargo::cargo;
+use crate::needs;
 
 /// The environment variable with a folder that already contains the programs; nothing is built then.
 pub const BIN_DIR_VARIABLE: &str = "CALLBOARD_TEST_BIN_DIR";
@@ -28,30 +29,44 @@ pub fn example(name: &str) -> PathBuf {
     program(name)
 }
 
-/// The environment variable with the path of the released program (commit 6f27ba6), for tests of upgrades.
-pub const RELEASED_VARIABLE: &str = "CALLBOARD_RELEASED";
+/// The commits that count as released, oldest first.
+pub const RELEASES: [&str; 2] = ["6f27ba6", "5d1e73a"];
 
-/// The control node of the release; `None` if there is none, which is printed with the name of the skipped test.
+/// Where `cargo verify long upgrade` puts the control node of a released commit.
 #[must_use]
-#[allow(clippy::print_stdout, reason = "a skipped test must be visible")]
-pub fn released(test: &str) -> Option<PathBuf> {
-    let path = std::env::var_os(RELEASED_VARIABLE).map(PathBuf::from);
-    if path.is_none() {
-        println!("skipped: {test}, because {RELEASED_VARIABLE} is not set");
-    }
-    path
+pub fn released_path(commit: &str) -> PathBuf {
+    workspace().join("target/released").join(format!("callboard-{commit}"))
 }
 
-/// The folder that `cargo debian` wrote, from `CALLBOARD_PACKAGES`; `None` if that is not set, which is printed with the name
-/// of the skipped test.
+/// Requires the control node of a released commit.
 #[must_use]
-#[allow(clippy::print_stdout, reason = "a skipped test must be visible")]
-pub fn packages(test: &str) -> Option<PathBuf> {
-    let path = std::env::var_os("CALLBOARD_PACKAGES").map(|path| workspace().join(path));
-    if path.is_none() {
-        println!("skipped: {test}, because CALLBOARD_PACKAGES is not set");
+pub fn released(commit: &str) -> PathBuf {
+    let path = released_path(commit);
+    if path.is_file() {
+        path
+    } else {
+        needs::missing(&format!("release {commit}, which `cargo verify long upgrade` builds"))
     }
-    path
+}
+
+/// Requires the directory that `cargo debian` writes.
+#[must_use]
+pub fn packages() -> PathBuf {
+    let path = workspace().join("target/debian");
+    if path.is_dir() { path } else { needs::missing("the packages that `cargo debian` builds") }
+}
+
+/// A command that runs the calling test again in a child process. The test tells the child its role by an environment
+/// variable. The test runner prints lines of its own before those of the test.
+///
+/// # Panics
+/// When the caller is not on the thread of a test.
+#[must_use]
+pub fn this_test() -> Command {
+    let mut command = Command::new(std::env::current_exe().expect("the path of this binary is known"));
+    command.arg(std::thread::current().name().expect("the thread of a test has its name"));
+    command.args(["--exact", "--include-ignored", "--nocapture", "--quiet"]);
+    command
 }
 
 /// The root of the workspace.
@@ -72,8 +87,8 @@ fn build() -> PathBuf {
     if let Some(folder) = std::env::var_os(BIN_DIR_VARIABLE) {
         return PathBuf::from(folder);
     }
-    // Selecting packages would change the features of their dependencies, and compile these again.
-    let mut command = cargo(&["build", "--quiet", "--workspace", "--bins"]);
+    // With the whole workspace and one test target, dependencies have the features of `cargo test` and are not compiled again.
+    let mut command = cargo(&["build", "--quiet", "--workspace", "--bins", "--test", "tidy"]);
     command.stdin(Stdio::null());
     let folder = profile_folder();
     if folder.file_name().is_some_and(|name| name == "release") {

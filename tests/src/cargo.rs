@@ -4,7 +4,6 @@ use std::path::Path;
 use std::process::Command;
 
 use crate::binaries::workspace;
-use crate::needs;
 
 /// A cargo command.
 #[must_use]
@@ -26,10 +25,6 @@ pub fn cargo_by(program: &Path) -> Command {
         if name.to_str().is_some_and(|name| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_")) {
             command.env_remove(name);
         }
-    }
-    // A fresh checkout has no earlier build that incremental compilation could save, only gigabytes to write for it.
-    if needs::strict() {
-        command.env("CARGO_INCREMENTAL", "0");
     }
     command
 }

@@ -7,15 +7,11 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::path::PathBuf;
-use std::sync::Mutex;
 
 use crate::binaries::workspace;
 
 /// The heading of a section.
 const HEADING: &str = "### ";
-
-/// Tests run in parallel, and two may write sections of the same page.
-static WRITING: Mutex<()> = Mutex::new(());
 
 /// A section, filled by one test.
 #[derive(Debug)]
@@ -70,7 +66,9 @@ impl Section {
             );
             return;
         }
-        let _writing = WRITING.lock().expect("no thread panics while holding the lock");
+        // Tests in other threads and processes may write other sections of the same page.
+        let page = std::fs::File::options().create(true).append(true).open(&path).expect("opening the page succeeds");
+        page.lock().expect("locking the page succeeds");
         let mut all = sections(&std::fs::read_to_string(&path).unwrap_or_default());
         all.insert(self.title, made);
         let text = all.into_values().collect::<Vec<_>>().join("\n");

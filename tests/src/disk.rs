@@ -27,19 +27,16 @@ pub struct Disk {
 }
 
 impl Disk {
-    /// Creates the disk beside `folder`; `None`, after a message, where such disks cannot be used.
+    /// Creates the disk beside `folder`. The test [`needs`] root and loop devices.
     ///
     /// # Panics
-    /// When creating the files fails, or a program is missing and [`needs::strict`] is true.
+    /// When creating the files fails.
     #[must_use]
-    pub fn make(folder: &Path) -> Option<Self> {
+    pub fn make(folder: &Path) -> Self {
         for name in ["fsfreeze", "mkfs.ext4", "nsenter", "unshare"] {
-            needs::program(name)?;
+            needs::program(name);
         }
-        if !needs::is_root() {
-            needs::missing("root, which mounts a disk that can hang,");
-            return None;
-        }
+        needs::root();
         let disk = Self { image: folder.with_extension("image"), folder: folder.to_path_buf() };
         std::fs::create_dir_all(folder).expect("creating the folder succeeds");
         let image = std::fs::File::create(&disk.image).expect("creating the image succeeds");
@@ -50,10 +47,9 @@ impl Disk {
         let tried = disk.inside(Path::new("true")).output().expect("starting the program succeeds");
         if !tried.status.success() {
             let reason = String::from_utf8_lossy(&tried.stderr);
-            needs::not_permitted(&format!("mounting a loop device ({})", reason.trim()));
-            return None;
+            needs::unavailable(&format!("loop devices ({})", reason.trim()));
         }
-        Some(disk)
+        disk
     }
 
     /// Returns a command that runs a program with the disk. Its process id is that of the program.

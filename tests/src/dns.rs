@@ -11,7 +11,7 @@ use hickory_proto::op::{Edns, Query};
 use hickory_proto::rr::Name;
 
 /// How long a response may take.
-const RESPONSE_MAX: Duration = Duration::from_secs(5);
+const RESPONSE_MAX: Duration = Duration::from_secs(15);
 
 /// A DNS server.
 #[derive(Debug, Clone, Copy)]

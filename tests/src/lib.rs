@@ -1,4 +1,4 @@
-//! The test harness that all suites share. It runs real programs on real sockets.
+//! The test harness that all suites and benchmarks share. It runs real binaries on real sockets.
 //!
 //! | Module | Purpose |
 //! | --- | --- |
@@ -19,9 +19,11 @@
 //! | `disk` | a disk that can be made to hang |
 //! | `backend` | a small HTTP server as the target of checks |
 //! | `failing_service` | a service whose calls fail, and a sidecar that calls it |
-//! | `needs` | programs and packages that must be installed |
+//! | `needs` | other software that a test requires |
+//! | `port`, `seed`, `tls` | free ports, the seed of randomized tests, certificates |
+//! | `usage` | memory and CPU time of a process |
 //!
-//! It is blocking and uses the standard library only, because suites read sockets byte by byte.
+//! It is blocking, because suites read sockets byte by byte.
 
 pub mod backend;
 pub mod binaries;
@@ -39,6 +41,10 @@ pub mod namespace;
 pub mod needs;
 pub mod network;
 pub mod node;
+pub mod port;
 pub mod process;
+pub mod seed;
 pub mod servers;
+pub mod tls;
+pub mod usage;
 pub mod wait;

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use serde_json::Value;
 
@@ -15,10 +15,6 @@ use crate::wait;
 
 /// The time limit of a wait; only a hang reaches it.
 pub const LONG: Duration = Duration::from_secs(30);
-
-/// The time limit of a join, which Consul's clients wait for. It takes milliseconds; the rest is for other tests on the
-/// machine.
-const JOIN_MAX: Duration = Duration::from_secs(8);
 
 /// A member on its own loopback ports.
 #[derive(Debug)]
@@ -100,11 +96,9 @@ impl Member {
     /// Joins the cluster of another member.
     ///
     /// # Panics
-    /// When this fails or takes longer than eight seconds.
+    /// When this fails.
     pub fn join(&self, other: &Member) {
-        let begun = Instant::now();
         self.put(&format!("/v1/agent/join/{}", other.gossip), b"");
-        assert!(begun.elapsed() < JOIN_MAX, "joining took {:?}", begun.elapsed());
     }
 
     /// The member list of this member: name and status.

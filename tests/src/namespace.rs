@@ -5,6 +5,8 @@
 use std::path::Path;
 use std::process::Command;
 
+use crate::needs;
+
 /// The namespace.
 #[derive(Debug)]
 pub struct Namespace {
@@ -12,16 +14,17 @@ pub struct Namespace {
 }
 
 impl Namespace {
-    /// Creates a namespace. Its name contains `purpose` and the process id.
-    ///
-    /// # Errors
-    /// The error output of `ip`.
-    pub fn make(purpose: &str) -> Result<Self, String> {
+    /// Creates a namespace. Its name contains `purpose` and the process id. The test [`needs`] root and `ip`.
+    #[must_use]
+    pub fn make(purpose: &str) -> Self {
+        needs::root();
+        needs::program("ip");
         let namespace = Self { name: format!("callboard-{purpose}-{}", std::process::id()) };
-        ip(&["netns", "add", &namespace.name])?;
-        // From here on, dropping the value cleans up.
-        ip(&["-n", &namespace.name, "link", "set", "lo", "up"])?;
-        Ok(namespace)
+        if let Err(error) = ip(&["netns", "add", &namespace.name]) {
+            needs::missing(&format!("the permission to create network namespaces ({error})"));
+        }
+        ip(&["-n", &namespace.name, "link", "set", "lo", "up"]).expect("a namespace has a loopback interface");
+        namespace
     }
 
     /// The name, for `ip`.

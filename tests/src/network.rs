@@ -8,7 +8,7 @@ use std::process::Command;
 
 use crate::namespace::{Namespace, ip};
 
-/// The namespace and its link. One at a time per process.
+/// The namespace and its link.
 #[derive(Debug)]
 pub struct Network {
     namespace: Namespace,
@@ -26,12 +26,13 @@ impl Network {
     /// # Errors
     /// The error output of `ip`.
     pub fn make(purpose: &str) -> Result<Self, String> {
-        let own = std::process::id();
-        // A /30 subnet derived from the process id, so that concurrent runs do not collide.
+        // Process and thread ids come from one sequence, so the id of a thread is unique on the machine.
+        let own = thread_id();
+        // A /30 subnet derived from it, so that concurrent tests do not collide.
         let (part, first) = (own / 64 % 256, own % 64 * 4);
         let address = |nth: u32| format!("10.213.{part}.{}", first + nth);
         let (near, far) = (address(1), address(2));
-        let namespace = Namespace::make(purpose)?;
+        let namespace = Namespace::make(purpose);
         // From here on, dropping the value cleans up.
         let network = Self { namespace, cable: format!("cb{own}"), far_end: format!("cb{own}f"), near, far };
         let (name, cable, far_end) = (network.namespace.name(), network.cable.as_str(), network.far_end.as_str());
@@ -65,6 +66,11 @@ impl Network {
     pub fn restore(&self) -> Result<(), String> {
         ip(&["-n", self.namespace.name(), "link", "set", &self.far_end, "up"])
     }
+}
+
+fn thread_id() -> u32 {
+    let link = std::fs::read_link("/proc/thread-self").expect("network namespaces imply Linux");
+    link.file_name().and_then(|name| name.to_str()?.parse().ok()).expect("the link ends with the thread id")
 }
 
 impl Drop for Network {

@@ -1,6 +1,6 @@
 //! A control node as a process on free ports: start, request, kill, restart on the same data folder.
 
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
@@ -11,6 +11,7 @@ use tempfile::TempDir;
 use crate::binaries;
 use crate::dns::Dns;
 use crate::http::Http;
+use crate::port::free_port;
 use crate::process::Process;
 use crate::wait;
 
@@ -145,7 +146,7 @@ impl Node {
     /// # Panics
     /// When this takes too long.
     pub fn until_waiters(&self, count: u32) {
-        wait::until_true(&format!("{count} blocked readers"), Duration::from_secs(10), || {
+        wait::until_true(&format!("{count} blocked readers"), START_LIMIT, || {
             self.metric("callboard_watch_waiters") >= Some(f64::from(count))
         });
     }
@@ -259,8 +260,7 @@ impl Server {
             }
         }
         // Nothing but the port is needed from the server, whose tokens only the test knows.
-        let free = TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr());
-        let gossip = free.expect("binding to loopback succeeds");
+        let gossip = SocketAddr::from(([127, 0, 0, 1], free_port()));
         command.args(["-node", "server", "-serf-lan-port", &gossip.port().to_string()]);
         let process = Process::start(&mut command);
         let _ = addresses(&process);

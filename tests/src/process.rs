@@ -153,14 +153,6 @@ impl Process {
         let _ = wait::within(OUTPUT_CLOSE_MAX, || self.readers.iter().all(JoinHandle::is_finished).then_some(()));
         status
     }
-
-    /// Resident memory in bytes; `None` when the process has ended.
-    #[must_use]
-    pub fn resident(&self) -> Option<u64> {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", self.pid())).ok()?;
-        let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
-        line.split_whitespace().next()?.parse::<u64>().ok().map(|kib| kib * 1024)
-    }
 }
 
 /// In a test that failed, the end of the process's log is printed: it names the cause more often than the assertion does.
@@ -175,6 +167,15 @@ impl Drop for Process {
             eprintln!("the last lines of the log of {} (process {}):\n{}", self.name, self.pid(), last.join("\n"));
         }
     }
+}
+
+/// Runs a command that must succeed, and returns both of its outputs.
+#[track_caller]
+pub fn succeed(command: &mut Command) -> String {
+    let output = command.output().expect("starting the program succeeds");
+    let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    assert!(output.status.success(), "{command:?}: {said}");
+    said
 }
 
 fn drain(mut from: impl Read, kept: &Mutex<VecDeque<u8>>) {

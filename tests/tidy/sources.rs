@@ -1,8 +1,5 @@
 //! The form of every source file: an opening comment, a bounded length, and nothing that is valid on one machine only.
 
-use std::path::PathBuf;
-use std::process::Command;
-
 use callboard_tests::binaries::workspace;
 
 /// The directories of the packages that make up the product.
@@ -97,7 +94,7 @@ fn the_top_level_is_fixed() {
         "sidecar",
         "tests",
     ];
-    let strange: Vec<String> = tracked()
+    let strange: Vec<String> = files("")
         .into_iter()
         .filter_map(|path| path.split('/').next().map(str::to_owned))
         .filter(|top| !top.starts_with('.') && !KNOWN.contains(&top.as_str()))
@@ -105,9 +102,9 @@ fn the_top_level_is_fixed() {
     assert!(strange.is_empty(), "the list of files at the top level is fixed; these are not in it: {strange:#?}");
 }
 
-/// The tracked files with an extension: path and text.
+/// The files with an extension: path and text.
 pub(crate) fn sources(extension: &str) -> Vec<(String, String)> {
-    tracked()
+    files("")
         .into_iter()
         .filter(|path| extension.is_empty() || path.ends_with(&format!(".{extension}")))
         .filter_map(|path| {
@@ -117,17 +114,22 @@ pub(crate) fn sources(extension: &str) -> Vec<(String, String)> {
         .collect()
 }
 
-/// Every file that is tracked, or not ignored.
-fn tracked() -> Vec<String> {
-    let output = Command::new("git")
-        .current_dir(workspace())
-        .args(["ls-files", "--cached", "--others", "--exclude-standard", "-z"])
-        .output()
-        .expect("starting git succeeds");
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    let said = String::from_utf8(output.stdout).expect("paths are UTF-8");
-    said.split('\0')
-        .filter(|path| !path.is_empty() && PathBuf::from(workspace()).join(path).is_file())
-        .map(str::to_owned)
-        .collect()
+/// The files below a directory of the workspace, without what builds and tools leave there. `prefix` is empty or ends with a slash.
+fn files(prefix: &str) -> Vec<String> {
+    let mut found = Vec::new();
+    for entry in std::fs::read_dir(workspace().join(prefix)).expect("reading the directory succeeds") {
+        let entry = entry.expect("reading the directory succeeds");
+        let name = entry.file_name().into_string().expect("paths are UTF-8");
+        let is_hidden = name.starts_with('.') && ![".cargo", ".ci", ".config"].contains(&name.as_str());
+        let is_directory = entry.path().is_dir();
+        let is_generated =
+            name.starts_with("target") || ["node_modules", "corpus", "artifacts"].contains(&name.as_str());
+        match is_directory {
+            _ if is_hidden => {}
+            true if is_generated => {}
+            true => found.extend(files(&format!("{prefix}{name}/"))),
+            false => found.push(format!("{prefix}{name}")),
+        }
+    }
+    found
 }

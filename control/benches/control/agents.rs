@@ -2,15 +2,17 @@
 //! sees a change.
 
 use std::net::{Ipv4Addr, SocketAddr};
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Result, bail, ensure};
+use callboard_tests::port::free_port;
+use callboard_tests::process::Process;
+use callboard_tests::usage::{cpu, resident};
 use tempfile::TempDir;
 
 use crate::client::Connection;
-use crate::needs::{cpu, resident};
-use crate::node::{folder, free_port};
+use crate::node::folder;
 use crate::table::{Aim, Table, median};
 
 /// The number of agents, and of services on each.
@@ -25,41 +27,32 @@ const READY_MAX: Duration = Duration::from_secs(120);
 
 /// A control node, killed when dropped.
 struct Agent {
-    child: Child,
+    process: Process,
     http: SocketAddr,
 }
 
-impl Drop for Agent {
-    fn drop(&mut self) {
-        // Fails if the process has already exited.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
-}
-
 fn start(dir: &TempDir, name: &str, flags: &[&str]) -> Result<Agent> {
-    let http = free_port()?;
-    let child = Command::new(env!("CARGO_BIN_EXE_callboard"))
-        .args([
-            "agent",
-            "-bind",
-            "127.0.0.1",
-            "-node",
-            name,
-            "-dns-port",
-            "-1",
-            "-server-port",
-            "0",
-            "-log-level",
-            "warn",
-        ])
-        .args(["-http-port", &http.to_string(), "-data-dir"])
-        .arg(dir.path().join(name))
-        .args(flags)
-        .stdout(Stdio::null())
-        .spawn()
-        .context("starting a control node")?;
-    Ok(Agent { child, http: SocketAddr::from((Ipv4Addr::LOCALHOST, http)) })
+    let http = free_port();
+    let process = Process::start(
+        Command::new(env!("CARGO_BIN_EXE_callboard"))
+            .args([
+                "agent",
+                "-bind",
+                "127.0.0.1",
+                "-node",
+                name,
+                "-dns-port",
+                "-1",
+                "-server-port",
+                "0",
+                "-log-level",
+                "warn",
+            ])
+            .args(["-http-port", &http.to_string(), "-data-dir"])
+            .arg(dir.path().join(name))
+            .args(flags),
+    );
+    Ok(Agent { process, http: SocketAddr::from((Ipv4Addr::LOCALHOST, http)) })
 }
 
 /// Waits until a path answers with a body that fits.
@@ -87,7 +80,7 @@ async fn load(pid: u32) -> Result<f64> {
 
 pub(crate) async fn measure(table: &mut Table) -> Result<()> {
     let dir = folder()?;
-    let gossip = free_port()?.to_string();
+    let gossip = free_port().to_string();
     let join = format!("127.0.0.1:{gossip}");
     let mut servers = Vec::new();
     for (name, port) in [("s1", gossip.as_str()), ("s2", "0"), ("s3", "0")] {
@@ -102,7 +95,7 @@ pub(crate) async fn measure(table: &mut Table) -> Result<()> {
         for server in &servers {
             let mut connection = Connection::open(server.http).await?;
             if String::from_utf8_lossy(connection.get("/v1/agent/self").await?.body).contains(r#""leader":"true""#) {
-                return Ok(server.child.id());
+                return Ok(server.process.pid());
             }
         }
         bail!("no server leads")
@@ -131,7 +124,7 @@ pub(crate) async fn measure(table: &mut Table) -> Result<()> {
         vec![together - alone],
         Aim::AtMost(2.0),
     );
-    let memory = agents.iter().map(|agent| resident(agent.child.id())).collect::<Result<Vec<_>>>()?;
+    let memory = agents.iter().map(|agent| resident(agent.process.pid())).collect::<Result<Vec<_>>>()?;
     let own: Vec<f64> = memory.iter().map(|resident| resident.own as f64 / 1e6).collect();
     let all: Vec<f64> = memory.iter().map(|resident| resident.all as f64 / 1e6).collect();
     table.add("client agent, private memory", "MB", own, Aim::AtMost(5.0));

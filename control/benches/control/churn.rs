@@ -6,10 +6,10 @@ use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
+use callboard_tests::usage::resident;
 
 use crate::Effort;
 use crate::client::Connection;
-use crate::needs::resident;
 use crate::node::Node;
 use crate::table::{Aim, Table};
 

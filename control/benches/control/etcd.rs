@@ -4,11 +4,13 @@
 //! with many concurrent requests each, as etcd's own benchmark recommends.
 
 use std::net::SocketAddr;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use bytes::{BufMut as _, Bytes, BytesMut};
+use callboard_tests::port::free_port;
+use callboard_tests::process::Process;
 use h2::client::SendRequest;
 use http::{Request, Uri};
 use tempfile::TempDir;
@@ -16,14 +18,14 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
 use crate::needs::program;
-use crate::node::{folder, free_port};
+use crate::node::folder;
 
 /// The time limit of a start.
 const START_MAX: Duration = Duration::from_secs(30);
 
 /// A running member, killed when dropped.
 pub(crate) struct Etcd {
-    child: Child,
+    process: Process,
     address: SocketAddr,
     _dir: TempDir,
 }
@@ -32,7 +34,7 @@ impl Etcd {
     /// Starts a cluster. The leader comes first.
     pub(crate) async fn cluster(size: usize) -> Result<Vec<Etcd>> {
         program("etcd", "etcd-server")?;
-        let peers = (0..size).map(|_| free_port()).collect::<Result<Vec<u16>>>()?;
+        let peers = (0..size).map(|_| free_port()).collect::<Vec<u16>>();
         let all: Vec<String> = peers.iter().map(|peer| format!("bench-{peer}=http://127.0.0.1:{peer}")).collect();
         let mut members = peers.iter().map(|peer| Etcd::spawn(*peer, &all.join(","))).collect::<Result<Vec<_>>>()?;
         for at in 0..size {
@@ -48,19 +50,17 @@ impl Etcd {
     }
 
     fn spawn(peer: u16, cluster: &str) -> Result<Etcd> {
-        let (dir, client) = (folder()?, free_port()?);
+        let (dir, client) = (folder()?, free_port());
         let (client_url, peer_url) = (format!("http://127.0.0.1:{client}"), format!("http://127.0.0.1:{peer}"));
-        let child = Command::new("etcd")
-            .args(["--name", &format!("bench-{peer}"), "--log-level", "error", "--data-dir"])
-            .arg(dir.path().join("data"))
-            .args(["--listen-client-urls", &client_url, "--advertise-client-urls", &client_url])
-            .args(["--listen-peer-urls", &peer_url, "--initial-advertise-peer-urls", &peer_url])
-            .args(["--initial-cluster", cluster])
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .spawn()
-            .context("starting etcd")?;
-        Ok(Etcd { child, address: SocketAddr::from(([127, 0, 0, 1], client)), _dir: dir })
+        let process = Process::start(
+            Command::new("etcd")
+                .args(["--name", &format!("bench-{peer}"), "--log-level", "error", "--data-dir"])
+                .arg(dir.path().join("data"))
+                .args(["--listen-client-urls", &client_url, "--advertise-client-urls", &client_url])
+                .args(["--listen-peer-urls", &peer_url, "--initial-advertise-peer-urls", &peer_url])
+                .args(["--initial-cluster", cluster]),
+        );
+        Ok(Etcd { process, address: SocketAddr::from(([127, 0, 0, 1], client)), _dir: dir })
     }
 
     async fn wait_until_serving(&mut self) -> Result<()> {
@@ -70,7 +70,7 @@ impl Etcd {
             {
                 return Ok(());
             }
-            ensure!(self.child.try_wait()?.is_none(), "etcd exited at its start");
+            ensure!(self.process.is_alive(), "etcd exited at its start: {}", self.process.stderr());
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
@@ -83,19 +83,11 @@ impl Etcd {
     }
 
     pub(crate) fn pid(&self) -> u32 {
-        self.child.id()
+        self.process.pid()
     }
 
     pub(crate) fn address(&self) -> SocketAddr {
         self.address
-    }
-}
-
-impl Drop for Etcd {
-    fn drop(&mut self) {
-        // Fails if the process has already exited.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }
 

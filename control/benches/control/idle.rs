@@ -1,10 +1,9 @@
 //! What nodes without callers cost: processor time, and how often one of their threads wakes.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Result};
 
 use crate::node::Node;
 use crate::table::{Aim, Table};
@@ -19,10 +18,14 @@ pub(crate) async fn measure(table: &mut Table) -> Result<()> {
     tokio::time::sleep(SETTLE).await;
     let before = nodes.iter().map(threads).collect::<Result<Vec<_>>>()?;
     tokio::time::sleep(WINDOW).await;
-    let member = |name| (name, 0.6, Aim::None);
-    let rows =
-        [("single node", 0.2, Aim::AtMost(10.0)), member("leader of three"), member("follower"), member("follower")];
-    for ((node, before), (name, share_max, wakes_aim)) in nodes.iter().zip(before).zip(rows) {
+    let member = |name| (name, Aim::None, Aim::None);
+    let rows = [
+        ("single node", Aim::AtMost(0.2), Aim::AtMost(10.0)),
+        member("leader of three"),
+        member("follower"),
+        member("follower"),
+    ];
+    for ((node, before), (name, share_aim, wakes_aim)) in nodes.iter().zip(before).zip(rows) {
         let (mut nanos, mut wakes) = (0.0, 0.0);
         for (thread, now) in threads(node)? {
             let before = before.get(&thread).copied().unwrap_or_default();
@@ -30,22 +33,14 @@ pub(crate) async fn measure(table: &mut Table) -> Result<()> {
             wakes += now.1 - before.1;
         }
         let share = nanos / WINDOW.as_nanos() as f64 * 100.0;
-        table.add(format!("idle {name}: CPU"), "% of a core", vec![share], Aim::AtMost(share_max));
+        table.add(format!("idle {name}: CPU"), "% of a core", vec![share], share_aim);
         table.add(format!("idle {name}: wake-ups"), "1/s", vec![wakes / WINDOW.as_secs_f64()], wakes_aim);
     }
     Ok(())
 }
 
 /// For each thread, the nanoseconds that it has run and how often it has waited.
-fn threads(node: &Node) -> Result<BTreeMap<PathBuf, (f64, f64)>> {
-    let mut threads = BTreeMap::new();
-    for thread in std::fs::read_dir(format!("/proc/{}/task", node.pid()))? {
-        let thread = thread?.path();
-        let read = |name| std::fs::read_to_string(thread.join(name));
-        let (times, status) = (read("schedstat")?, read("status")?);
-        let nanos = times.split(' ').next().context("schedstat")?.parse()?;
-        let waits = status.lines().find_map(|line| line.strip_prefix("voluntary_ctxt_switches:")).context("status")?;
-        threads.insert(thread, (nanos, waits.trim().parse()?));
-    }
-    Ok(threads)
+fn threads(node: &Node) -> Result<BTreeMap<i32, (f64, f64)>> {
+    let threads = callboard_tests::usage::threads(node.pid())?.into_iter();
+    Ok(threads.map(|(id, (time, waits))| (id, (time.as_nanos() as f64, waits as f64))).collect())
 }

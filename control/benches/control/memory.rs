@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use anyhow::Result;
+use callboard_tests::usage::{Resident, resident};
 
-use crate::needs::{Resident, resident};
 use crate::node::Node;
 use crate::table::{Aim, Table};
 

@@ -1,4 +1,4 @@
-//! The programs used for comparison and as load generators, and process statistics of the system.
+//! The programs used for comparison and as load generators, and the speed of the disk.
 
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -8,9 +8,7 @@ use anyhow::{Context as _, Result, ensure};
 
 /// Installs the Debian package of a program if the program is missing.
 pub(crate) fn program(name: &str, package: &str) -> Result<()> {
-    let found = |name: &str| {
-        std::env::var_os("PATH").is_some_and(|path| std::env::split_paths(&path).any(|dir| dir.join(name).is_file()))
-    };
+    let found = |name: &str| callboard_tests::needs::find(name).is_some();
     if found(name) {
         return Ok(());
     }
@@ -34,36 +32,6 @@ pub(crate) async fn output(name: &str, arguments: &[&str]) -> Result<String> {
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     ensure!(output.status.success(), "{name} failed: {text}{}", String::from_utf8_lossy(&output.stderr));
     Ok(text)
-}
-
-/// The processor time of all threads of a process.
-pub(crate) fn cpu(pid: u32) -> Result<Duration> {
-    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat"))?;
-    // The name in parentheses may contain spaces; user and system time are fields 14 and 15, in hundredths of a second.
-    let after = stat.rsplit_once(')').context("/proc/PID/stat")?.1;
-    let fields: Vec<&str> = after.split_whitespace().collect();
-    let ticks = |place: usize| -> Result<u64> { Ok(fields.get(place).context("/proc/PID/stat")?.parse()?) };
-    Ok(Duration::from_millis((ticks(11)? + ticks(12)?) * 10))
-}
-
-/// The resident memory of a process, in bytes.
-pub(crate) struct Resident {
-    pub(crate) all: u64,
-    /// Private memory: heap, stacks, tables.
-    pub(crate) own: u64,
-    /// Pages of files, mainly code: shared by all processes that run it, and reloaded when the system has dropped them.
-    pub(crate) files: u64,
-}
-
-/// Reads the resident memory of a process.
-pub(crate) fn resident(pid: u32) -> Result<Resident> {
-    let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
-    let bytes = |name: &str| -> Result<u64> {
-        let line = status.lines().find_map(|line| line.strip_prefix(name)).context(name.to_owned())?;
-        let kilobytes: u64 = line.trim().trim_end_matches(" kB").parse()?;
-        Ok(kilobytes * 1024)
-    };
-    Ok(Resident { all: bytes("VmRSS:")?, own: bytes("RssAnon:")?, files: bytes("RssFile:")? })
 }
 
 /// Measures how many 4 KiB appends per second the disk makes durable, one after the other: the limit for single writes.

@@ -1,13 +1,13 @@
 //! A control node as a process: start, wait, kill, restart.
 
-use std::collections::BTreeSet;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
-use std::sync::Mutex;
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
+use callboard_tests::port::free_port;
+use callboard_tests::process::Process;
 use tempfile::TempDir;
 
 use crate::client::Connection;
@@ -21,18 +21,9 @@ pub(crate) fn folder() -> Result<TempDir> {
     Ok(tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?)
 }
 
-/// Returns a free port, outside of those that the system gives to connections and would soon use.
-pub(crate) fn free_port() -> Result<u16> {
-    // A process may not have bound its port yet.
-    static GIVEN: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
-    let mut given = GIVEN.lock().expect("no holder panics");
-    let is_free = |port: &u16| given.insert(*port) && TcpListener::bind((Ipv4Addr::LOCALHOST, *port)).is_ok();
-    std::iter::repeat_with(|| fastrand::u16(10_000..32_768)).take(1000).find(is_free).context("no port is free")
-}
-
 /// A running node, killed when dropped.
 pub(crate) struct Node {
-    child: Child,
+    process: Process,
     pub(crate) http: SocketAddr,
     pub(crate) dns: SocketAddr,
     pub(crate) grpc: SocketAddr,
@@ -59,7 +50,7 @@ impl Node {
         if size == 1 {
             return Ok(vec![Node::start().await?]);
         }
-        let ports = (0..size).map(|_| free_port()).collect::<Result<Vec<u16>>>()?;
+        let ports = (0..size).map(|_| free_port()).collect::<Vec<u16>>();
         let mut nodes = Vec::new();
         for port in &ports {
             let others: Vec<_> =
@@ -67,7 +58,7 @@ impl Node {
             let role = format!(
                 r#""node_name": "bench-{port}", "bootstrap_expect": {size}, "retry_join": {others:?}, "retry_interval": "1s""#
             );
-            nodes.push(Node::spawn(Path::new(PROGRAM), &role, free_port()?, *port)?);
+            nodes.push(Node::spawn(Path::new(PROGRAM), &role, free_port(), *port)?);
         }
         for at in 0..size {
             nodes[at].wait_until_serving().await?;
@@ -88,7 +79,7 @@ impl Node {
     fn spawn(program: &Path, role: &str, server: u16, gossip: u16) -> Result<Node> {
         let dir = folder()?;
         let config = dir.path().join("config.json");
-        let (http, dns, grpc) = (free_port()?, free_port()?, free_port()?);
+        let (http, dns, grpc) = (free_port(), free_port(), free_port());
         let settings = format!(
             r#"{{"data_dir": {:?}, "server": true, {role},
                 "ports": {{"http": {http}, "dns": {dns}, "grpc": {grpc}, "server": {server}, "serf_lan": {gossip}}},
@@ -96,9 +87,9 @@ impl Node {
             dir.path().join("data")
         );
         std::fs::write(&config, settings)?;
-        let child = run(program, &config)?;
+        let process = run(program, &config);
         let at = |port| SocketAddr::from((Ipv4Addr::LOCALHOST, port));
-        Ok(Node { child, http: at(http), dns: at(dns), grpc: at(grpc), program: program.to_owned(), config, dir })
+        Ok(Node { process, http: at(http), dns: at(dns), grpc: at(grpc), program: program.to_owned(), config, dir })
     }
 
     /// Waits until the node answers a default read, and returns the time this took.
@@ -111,27 +102,24 @@ impl Node {
             {
                 return Ok(begun.elapsed());
             }
-            ensure!(self.child.try_wait()?.is_none(), "the node exited at its start");
+            ensure!(self.process.is_alive(), "the node exited at its start: {}", self.process.stderr());
             ensure!(begun.elapsed() < START_MAX, "the node does not respond");
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
     }
 
     /// Kills the process with SIGKILL.
-    pub(crate) fn kill(&mut self) -> Result<()> {
-        self.child.kill()?;
-        self.child.wait()?;
-        Ok(())
+    pub(crate) fn kill(&mut self) {
+        self.process.kill();
     }
 
     /// Restarts the process on the same data folder, without waiting until it responds.
-    pub(crate) fn start_again(&mut self) -> Result<()> {
-        self.child = run(&self.program, &self.config)?;
-        Ok(())
+    pub(crate) fn start_again(&mut self) {
+        self.process = run(&self.program, &self.config);
     }
 
     pub(crate) fn pid(&self) -> u32 {
-        self.child.id()
+        self.process.pid()
     }
 
     pub(crate) fn dir(&self) -> &Path {
@@ -148,18 +136,6 @@ impl Node {
     }
 }
 
-fn run(program: &Path, config: &Path) -> Result<Child> {
-    Command::new(program)
-        .args(["agent", "-config-file"])
-        .arg(config)
-        .stdout(Stdio::null())
-        .spawn()
-        .context("starting the control node")
-}
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        // Fails if the process has already exited.
-        let _ = self.kill();
-    }
+fn run(binary: &Path, config: &Path) -> Process {
+    Process::start(Command::new(binary).args(["agent", "-config-file"]).arg(config))
 }

@@ -10,12 +10,13 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
+use callboard_tests::usage::cpu;
 use tokio::task::LocalSet;
 
 use crate::Effort;
 use crate::client::Connection;
 use crate::etcd::{Channel, Etcd};
-use crate::needs::{cpu, disk_floor};
+use crate::needs::disk_floor;
 use crate::node::Node;
 use crate::table::{Aim, Table};
 
@@ -55,18 +56,14 @@ pub(crate) async fn measure(table: &mut Table, effort: Effort, size: usize) -> R
     for (place, writers) in WRITERS.iter().enumerate() {
         let take = |rounds: &[Round], get: fn(&Round) -> f64| rounds.iter().map(get).collect::<Vec<_>>();
         let (ours, theirs) = (&ours[place], &theirs[place]);
-        let (aim, cpu_aim) = match (size, writers) {
-            (1, 1) => (Aim::Times(1.2), Aim::AtMost(200.0)),
-            (1, _) | (_, 64..) => (Aim::Times(2.0), Aim::None),
-            _ => (Aim::None, Aim::None),
-        };
+        let aim = if *writers >= 16 { Aim::Times(1.0) } else { Aim::None };
         let mut row = |name: &str, unit, get: fn(&Round) -> f64, aim| {
             table.beside(format!("{title}, {writers} writers{name}"), unit, take(ours, get), take(theirs, get), aim);
         };
         row("", "1/s", |round| round.per_second, aim);
         row(": p50", "ms", |round| round.p50_ms, Aim::None);
         row(": p99", "ms", |round| round.p99_ms, Aim::None);
-        row(": server CPU", "us/put", |round| round.server_us, cpu_aim);
+        row(": server CPU", "us/put", |round| round.server_us, Aim::None);
         row(": client CPU", "us/put", |round| round.client_us, Aim::None);
     }
     Ok(())

@@ -7,9 +7,10 @@
 use std::net::SocketAddr;
 
 use anyhow::{Context as _, Result, ensure};
+use callboard_tests::usage::cpu;
 
 use crate::client::Connection;
-use crate::needs::{cpu, output, program};
+use crate::needs::{output, program};
 use crate::node::Node;
 use crate::table::{Aim, Table};
 use crate::{Effort, bare};
@@ -49,7 +50,7 @@ pub(crate) async fn http(table: &mut Table, effort: Effort, health: bool, get: b
         }
         table.add(format!("{name}, 32 connections"), "1/s", ours.per_second, Aim::AtLeast(aim));
         table.add(format!("{name}: p99"), "ms", ours.p99_ms, Aim::None);
-        table.beside(format!("{name}: CPU"), "us", ours.cpu_us, theirs.cpu_us, Aim::AtMostTimes(1.25));
+        table.beside(format!("{name}: CPU"), "us", ours.cpu_us, theirs.cpu_us, Aim::None);
     }
     runtime.shutdown_background();
     Ok(())

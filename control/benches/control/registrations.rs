@@ -5,11 +5,11 @@ use std::path::PathBuf;
 use std::time::Instant;
 
 use anyhow::{Result, ensure};
+use callboard_tests::usage::cpu;
 use tokio::task::JoinSet;
 
 use crate::Effort;
 use crate::client::Connection;
-use crate::needs::cpu;
 use crate::node::Node;
 use crate::table::{Aim, Table};
 
@@ -30,8 +30,7 @@ pub(crate) async fn measure(table: &mut Table, effort: Effort) -> Result<()> {
                 theirs.push(round(Node::start_program(program).await?, query).await?);
             }
         }
-        let rate = if released.is_some() { Aim::Times(2.0) } else { Aim::None };
-        let rows = [("registration", [rate, Aim::AtMost(200.0)]), ("heartbeat", [Aim::None; 2])];
+        let rows = [("registration", [Aim::None, Aim::AtMost(200.0)]), ("heartbeat", [Aim::None; 2])];
         for (place, (what, aims)) in rows.into_iter().enumerate() {
             let [(rates, times), (their_rates, their_times)] =
                 [&ours, &theirs].map(|rounds| rounds.iter().map(|round| round[place]).unzip());

@@ -22,10 +22,10 @@ pub(crate) async fn measure(table: &mut Table, effort: Effort) -> Result<()> {
     for _ in 0..effort.rounds.max(5) {
         let writers = write(&node).await?;
         tokio::time::sleep(Duration::from_millis(500)).await;
-        node.kill()?;
+        node.kill();
         let acknowledged = ends(writers).await?;
         let begun = Instant::now();
-        node.start_again()?;
+        node.start_again();
         node.wait_until_serving().await?;
         times.push(begun.elapsed().as_secs_f64());
         let mut connection = Connection::open(node.http).await?;

@@ -7,11 +7,11 @@ use std::cell::Cell;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
+use callboard_tests::usage::resident;
 use futures_util::future::try_join_all;
 
 use crate::Effort;
 use crate::client::Connection;
-use crate::needs::resident;
 use crate::node::Node;
 use crate::scale_watchers::{self, Catalog, INSTANCES, Watch};
 use crate::table::{Aim, Table};
@@ -47,8 +47,8 @@ pub(crate) async fn measure(table: &mut Table, effort: Effort) -> Result<()> {
         scale_watchers::measure(table, &nodes, catalog, watch, effort.time.as_secs() as usize * effort.rounds).await?;
     }
     for node in &mut nodes {
-        node.kill()?;
-        node.start_again()?;
+        node.kill();
+        node.start_again();
         restarts.push(node.wait_until_serving().await?.as_secs_f64());
     }
     table.add("scale: kill -9, start to serving", "s", restarts, Aim::AtMost(3.0));

@@ -7,6 +7,7 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use callboard_tests::usage::resident;
 use futures_util::future::try_join_all;
 use regex::bytes::Regex;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -15,7 +16,6 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::client::Connection;
-use crate::needs::resident;
 use crate::node::Node;
 use crate::table::{Aim, Table};
 

@@ -4,16 +4,17 @@
 
 use std::net::SocketAddr;
 use std::path::Path;
-use std::process::Stdio;
+use std::process::Command;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
+use callboard_tests::port::free_port;
+use callboard_tests::process::Process;
+use callboard_tests::usage::cpu;
 use http::Response;
-use tokio::process::Command;
 
 use crate::client::Connection;
-use crate::needs::cpu;
-use crate::node::{Node, free_port};
+use crate::node::Node;
 use crate::table::{Aim, Table};
 use crate::{Effort, bare};
 
@@ -30,17 +31,14 @@ pub(crate) async fn measure(table: &mut Table, effort: Effort) -> Result<()> {
         register(&mut writer, id, bare::serve(Response::new("old".into()))?, 1).await?;
     }
     let joining = bare::serve(Response::new("new".into()))?;
-    let upstream = SocketAddr::from(([127, 0, 0, 1], free_port()?));
+    let upstream = SocketAddr::from(([127, 0, 0, 1], free_port()));
     let program = Path::new(env!("CARGO_BIN_EXE_callboard")).with_file_name("callboard-sidecar");
     let mut command = Command::new(&program);
     command.args(["--control", &node.http.to_string(), "--admin", "127.0.0.1:0"]);
-    command
-        .args(["--upstream", &format!("web={upstream},policy=weighted")])
-        .stdout(Stdio::null())
-        .stderr(Stdio::null());
-    let sidecar =
-        command.kill_on_drop(true).spawn().context("`cargo build --release -p callboard-sidecar` builds it")?;
-    let pid = sidecar.id().context("the sidecar has exited")?;
+    command.args(["--upstream", &format!("web={upstream},policy=weighted")]);
+    ensure!(program.is_file(), "the sidecar is missing; `cargo build --release -p callboard-sidecar` builds it");
+    let sidecar = Process::start(&mut command);
+    let pid = sidecar.pid();
     until_called(upstream, b"old").await?;
 
     let (mut busy, mut late) = (Vec::new(), Vec::new());

@@ -11,8 +11,6 @@ pub(crate) enum Aim {
     AtMost(f64),
     /// At least this multiple of the compared value.
     Times(f64),
-    /// At most this multiple of the compared value.
-    AtMostTimes(f64),
     /// No target.
     None,
 }
@@ -83,7 +81,6 @@ impl fmt::Display for Table {
                 Aim::AtLeast(aim) => (format!(">={}", figure(aim)), Some(ours >= aim)),
                 Aim::AtMost(aim) => (format!("<={}", figure(aim)), Some(ours <= aim)),
                 Aim::Times(aim) => (format!(">={aim}x"), Some(ours >= aim * other)),
-                Aim::AtMostTimes(aim) => (format!("<={aim}x"), Some(ours <= aim * other)),
                 Aim::None => (String::new(), None),
             };
             let verdict = match met {

@@ -4,11 +4,11 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
+use callboard_tests::usage::resident;
 use tokio::task::JoinSet;
 
 use crate::Effort;
 use crate::client::Connection;
-use crate::needs::resident;
 use crate::node::Node;
 use crate::table::{Aim, Table};
 

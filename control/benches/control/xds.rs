@@ -165,7 +165,5 @@ async fn ready(mut client: Client) -> Result<(Client, usize)> {
 
 /// The private memory of a process, in KB.
 fn memory(pid: u32) -> Result<f64> {
-    let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
-    let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:")).context("no RssAnon")?;
-    Ok(line.trim().trim_end_matches(" kB").parse()?)
+    Ok(callboard_tests::usage::resident(pid)?.own as f64 / 1024.0)
 }

@@ -3,7 +3,7 @@
 //! The nodes are the real ones from `Cluster` down, on a simulated `network`, `disk` and `system`. A `scenario` runs
 //! `clients` and `faults` against them; `invariants` are checked after every step and the `history` at the end.
 
-#[path = "../../../tests/linear/checker.rs"]
+#[path = "../../../tests/cluster/linear/checker.rs"]
 mod checker;
 mod clients;
 mod disk;

@@ -1,17 +1,17 @@
 //! Envoy as a proxy for the same servers, with its policy least_request.
 
 use std::error::Error;
-use std::net::TcpListener;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::time::Duration;
 
+use callboard_tests::process::Process;
 use serde_json::{Value, json};
 use tokio::net::TcpStream;
 
 /// A running Envoy. Ends when dropped.
 pub(crate) struct Envoy {
-    child: Child,
+    _process: Process,
     pub(crate) port: u16,
     // Contains the configuration file.
     _folder: tempfile::TempDir,
@@ -19,18 +19,18 @@ pub(crate) struct Envoy {
 
 impl Envoy {
     pub(crate) fn start(program: &Path, servers: impl Iterator<Item = u16>) -> Result<Self, Box<dyn Error>> {
-        let port = TcpListener::bind("127.0.0.1:0")?.local_addr()?.port();
+        let port = callboard_tests::port::free_port();
         let folder = tempfile::tempdir()?;
         let path = folder.path().join("envoy.json");
         std::fs::write(&path, config(port, servers).to_string())?;
-        let child = Command::new(program)
-            .arg("--config-path")
-            .arg(&path)
-            .args(["--concurrency", "1", "--disable-hot-restart", "--log-level", "off"])
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .spawn()?;
-        Ok(Self { child, port, _folder: folder })
+        let process = Process::start(Command::new(program).arg("--config-path").arg(&path).args([
+            "--concurrency",
+            "1",
+            "--disable-hot-restart",
+            "--log-level",
+            "off",
+        ]));
+        Ok(Self { _process: process, port, _folder: folder })
     }
 
     /// Waits until Envoy listens.
@@ -42,13 +42,6 @@ impl Envoy {
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
         Err("Envoy does not listen".into())
-    }
-}
-
-impl Drop for Envoy {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }
 

@@ -2,13 +2,14 @@
 
 use std::convert::Infallible;
 use std::error::Error;
-use std::io::{BufRead, BufReader, Read};
-use std::process::{Child, Command, Stdio};
+use std::io::Read;
+use std::process::{ChildStdin, Command};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use callboard::load::{LoadReporter, ReportLoadLayer, Responder};
+use callboard_tests::process::Process;
 use http::{Request, Response};
 use http_body_util::Full;
 use hyper::body::Incoming;
@@ -22,7 +23,7 @@ use tower_layer::Layer;
 const SERVERS: usize = 20;
 const SLOW: usize = 4;
 const FACTOR: f64 = 3.0;
-/// The mean processing time of a fast server in seconds.
+/// The number of requests that a server processes at once.
 const WORKERS: usize = 4;
 /// The mean time of work on a fast server, in seconds.
 const WORK: f64 = 0.020;
@@ -34,30 +35,22 @@ pub(crate) fn capacity() -> f64 {
 
 /// The child process, and the HTTP and probe ports of its servers.
 pub(crate) struct Servers {
-    child: Child,
+    process: Process,
+    /// The child ends when this is closed, also if the benchmark is killed.
+    _input: ChildStdin,
     pub(crate) ports: Vec<(u16, u16)>,
 }
 
 /// Starts this program again as the servers.
 pub(crate) fn start() -> Result<Servers, Box<dyn Error>> {
-    let mut child =
-        Command::new(std::env::current_exe()?).arg("serve").stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
-    let output = child.stdout.take().ok_or("the child process has no output")?;
-    let mut servers = Servers { child, ports: Vec::new() };
-    for line in BufReader::new(output).lines().take(SERVERS) {
-        let line = line?;
+    let (process, input) = Process::with_input(Command::new(std::env::current_exe()?).arg("serve"));
+    let mut servers = Servers { process, _input: input, ports: Vec::new() };
+    for _ in 0..SERVERS {
+        let line = servers.process.line(Duration::from_secs(30));
         let (http, probe) = line.split_once(' ').ok_or("expected two ports in a line")?;
         servers.ports.push((http.parse()?, probe.parse()?));
     }
     Ok(servers)
-}
-
-impl Drop for Servers {
-    fn drop(&mut self) {
-        // The child would end on its own when its input closes; this is faster.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
 }
 
 /// Serves until the input is closed.

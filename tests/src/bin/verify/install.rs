@@ -1,7 +1,7 @@
 //! Installs what the suites use: Debian packages on the machine; Python packages, npm packages and cargo tools in `.cache`
 //! of the checkout. Installed ones are kept.
 //!
-//! A failed installation is an error in continuous integration; elsewhere, the suites skip the parts that need it.
+//! A failed installation is an error in continuous integration; elsewhere, the tests that need it are reported as ignored.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -10,10 +10,13 @@ use callboard_tests::binaries::workspace;
 use callboard_tests::cargo::cargo;
 use callboard_tests::needs;
 
-use crate::steps::{Outcome, run};
+use crate::step::{Outcome, Step, missing, run};
+
+/// The step that installs everything.
+pub(crate) const STEP: Step = Step::new("install", "installs the software that the suites use", everything);
 
 /// Programs, and the Debian packages that contain them.
-const DEBIAN: [(&str, &str); 18] = [
+const DEBIAN: [(&str, &str); 19] = [
     ("ip", "iproute2"),
     ("redis-server", "redis-server"),
     ("prometheus", "prometheus"),
@@ -32,6 +35,7 @@ const DEBIAN: [(&str, &str); 18] = [
     ("testssl", "testssl.sh"),
     ("hexdump", "bsdextrautils"),
     ("chromium", "chromium"),
+    ("systemd-analyze", "systemd"),
 ];
 
 /// Python environments and their packages. Both Consul clients name their module `consul`, so each has its own
@@ -73,11 +77,7 @@ pub(crate) fn everything() -> Outcome {
         running.map(|install| install.join().unwrap_or_else(|_| Err("an installation panicked".to_owned())))
     });
     let problems: Vec<String> = std::iter::once(first).chain(others).filter_map(Result::err).collect();
-    match (problems.is_empty(), needs::strict()) {
-        (true, _) => Outcome::Passed,
-        (false, true) => Outcome::Failed(problems.join("\n")),
-        (false, false) => Outcome::Skipped(problems.join("; ")),
-    }
+    if problems.is_empty() { Ok(()) } else { Err(missing(problems.join("\n"))) }
 }
 
 // Compiling these takes far longer than running them, so they are not optimized, whatever their own profiles say.
@@ -86,8 +86,14 @@ pub(crate) fn everything() -> Outcome {
 pub(crate) fn cargo_deny() -> Result<PathBuf, String> {
     match from_conda_forge("cargo-deny", "0.19.0") {
         Some(program) => Ok(program),
-        None => tool("cargo-deny", "0.20.2", &["--debug"]),
+        None => tool("cargo-deny", "0.20.2"),
     }
+}
+
+/// Returns the path of cargo-nextest, which runs each test in a process of its own.
+pub(crate) fn cargo_nextest() -> Result<PathBuf, String> {
+    const VERSION: &str = "0.9.132";
+    from_conda_forge("cargo-nextest", VERSION).map_or_else(|| tool("cargo-nextest", VERSION), Ok)
 }
 
 /// Returns the path of a tool that conda-forge has built already, if micromamba is there and gets it.
@@ -102,37 +108,35 @@ fn from_conda_forge(name: &str, version: &str) -> Option<PathBuf> {
         let mut install = Command::new("micromamba");
         install.args(["create", "--quiet", "--yes", "--override-channels", "--channel", "conda-forge", "--prefix"]);
         install.arg(folder).arg(format!("{name}={version}"));
-        done(install).inspect_err(|problem| eprintln!("{name} is not available from conda-forge: {problem}")).ok()?;
+        run(&mut install)
+            .inspect_err(|problem| eprintln!("{name} is not available from conda-forge: {problem}"))
+            .ok()?;
     }
     Some(program)
 }
 
 /// Returns the path of cargo-hack, which checks each feature of a package alone.
 pub(crate) fn cargo_hack() -> Result<PathBuf, String> {
-    tool("cargo-hack", "0.6.46", &[])
+    tool("cargo-hack", "0.6.46")
 }
 
 /// Returns the path of cargo-semver-checks, which compares a public interface with an earlier one.
 pub(crate) fn cargo_semver_checks() -> Result<PathBuf, String> {
-    tool("cargo-semver-checks", "0.51.0", &["--debug"])
+    tool("cargo-semver-checks", "0.51.0")
 }
 
-/// Returns the path of a tool. In continuous integration a missing one is installed into the cache, which takes
-/// minutes.
-fn tool(name: &str, version: &str, options: &[&str]) -> Result<PathBuf, String> {
+/// Returns the path of a tool. A missing one is compiled into the cache, which takes minutes.
+fn tool(name: &str, version: &str) -> Result<PathBuf, String> {
     if in_path(name) {
         return Ok(name.into());
     }
     let folder = cache("tools")?;
     let program = folder.join("bin").join(name);
     if !program.is_file() {
-        if !needs::strict() {
-            return Err(format!("{name} is not installed; CI=true installs it"));
-        }
         let mut install = cargo(&["install", "--quiet", "--locked", "--version", version, name]);
         install.args(["--config", "profile.dev.package.'*'.opt-level=0"]);
-        install.args(options).arg("--root").arg(&folder).env("CARGO_PROFILE_DEV_DEBUG", "0");
-        done(install)?;
+        install.arg("--debug").arg("--root").arg(&folder).env("CARGO_PROFILE_DEV_DEBUG", "0");
+        run(&mut install)?;
     }
     Ok(program)
 }
@@ -154,7 +158,7 @@ fn debian() -> Result<(), String> {
         .env("DEBIAN_FRONTEND", "noninteractive")
         .args(["install", "-q", "-y", "--no-install-recommends"])
         .args(missing);
-    done(install)
+    run(&mut install)
 }
 
 fn python() -> Result<(), String> {
@@ -174,7 +178,7 @@ fn python() -> Result<(), String> {
         };
         command(python, &["-m", "venv", &folder.to_string_lossy()])?;
         let pip = folder.join("bin/pip");
-        command(&pip.to_string_lossy(), &[&["install", "--quiet"], packages].concat())?;
+        command(&pip.to_string_lossy(), &[&["install", "--quiet", "--no-compile"], packages].concat())?;
         std::fs::write(&complete, wanted).map_err(|error| format!("writing {}: {error}", complete.display()))?;
     }
     Ok(())
@@ -195,7 +199,7 @@ fn npm() -> Result<(), String> {
     let mut install = Command::new("npm");
     install.args(["install", "--silent", "--no-audit", "--no-fund", "--prefix"]).arg(&folder);
     install.args(NPM.map(|(name, version)| format!("{name}@{version}")));
-    done(install)
+    run(&mut install)
 }
 
 /// Builds the program that uses `rs-consul`, outside the workspace, because its dependencies must not affect the lock
@@ -203,9 +207,9 @@ fn npm() -> Result<(), String> {
 fn rs_consul() -> Result<(), String> {
     let manifest = workspace().join("tests/interop/rs_consul/Cargo.toml");
     let mut command = cargo(&["build", "--quiet", "--locked", "--manifest-path"]);
-    command.arg(manifest).arg("--target-dir").arg(workspace().join("target/rs-consul"));
+    command.arg(manifest).arg("--target-dir").arg(cache("rs-consul")?);
     command.env("CARGO_PROFILE_DEV_DEBUG", "0");
-    done(command)
+    run(&mut command)
 }
 
 /// Builds the programs that use Consul's Go client and gRPC, and consul-template, if Go is installed.
@@ -218,7 +222,7 @@ fn go() -> Result<(), String> {
         let mut build = Command::new("go");
         build.args(["build", "-o"]).arg(programs.join(program)).arg(package);
         build.current_dir(workspace().join("tests/interop/go_client"));
-        done(build)?;
+        run(&mut build)?;
     }
     if programs.join("consul-template").is_file() {
         return Ok(());
@@ -226,7 +230,7 @@ fn go() -> Result<(), String> {
     let mut template = Command::new("go");
     template.args(["install", &format!("github.com/hashicorp/consul-template@{CONSUL_TEMPLATE}")]);
     template.env("GOBIN", programs);
-    done(template)
+    run(&mut template)
 }
 
 /// Builds the Spring application and fetches the libraries of the gRPC client, if Maven is installed. One after the other,
@@ -247,7 +251,7 @@ fn spring() -> Result<(), String> {
     let mut build = Command::new("mvn");
     build.args(["-q", "-B", "package"]).arg(format!("-Doutput={}", folder.display()));
     build.current_dir(workspace().join("tests/interop/spring"));
-    done(build)
+    run(&mut build)
 }
 
 fn java_grpc() -> Result<(), String> {
@@ -261,7 +265,7 @@ fn java_grpc() -> Result<(), String> {
     fetch.args(["-q", "-B", "dependency:copy-dependencies"]);
     fetch.arg(format!("-DoutputDirectory={}", incomplete.display()));
     fetch.current_dir(workspace().join("tests/interop/java_calls"));
-    done(fetch)?;
+    run(&mut fetch)?;
     std::fs::rename(&incomplete, &folder).map_err(|error| format!("creating {}: {error}", folder.display()))
 }
 
@@ -272,21 +276,12 @@ fn cache(name: &str) -> Result<PathBuf, String> {
     Ok(folder)
 }
 
-fn in_path(program: &str) -> bool {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    std::env::split_paths(&path).any(|folder| Path::new(&folder).join(program).is_file())
-}
-
 fn command(program: &str, arguments: &[&str]) -> Result<(), String> {
     let mut command = Command::new(program);
     command.args(arguments);
-    done(command)
+    run(&mut command)
 }
 
-fn done(command: Command) -> Result<(), String> {
-    match run(command) {
-        Outcome::Passed => Ok(()),
-        Outcome::Failed(output) => Err(output),
-        Outcome::Skipped(why) => Err(why),
-    }
+fn in_path(program: &str) -> bool {
+    needs::find(program).is_some()
 }

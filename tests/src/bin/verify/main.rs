@@ -1,81 +1,89 @@
-//! `cargo verify`: every check of this repository, in order, with the time of each step.
+//! `cargo verify`: the lints, and the tests that `cargo test` ignores, with the time of each step.
 //!
-//! It stops at the first step that fails and prints that step's output. Continuous integration runs the same program.
-//! `cargo verify` runs all steps, `cargo verify tidy wire` only the named ones, and `cargo verify --list` lists them.
-//! `cargo verify long` does the same with the steps that take too long for continuous integration.
+//! It stops at the first step that fails and prints that step's output. `cargo verify --list` lists the steps. Arguments name
+//! steps, test binaries or their top modules: `cargo verify clippy interop wire`. `cargo verify long` does the same with the
+//! steps that take too long for continuous integration.
 #![allow(clippy::print_stdout, reason = "a command-line program prints its result")]
 
-mod background;
+mod fuzz;
 mod install;
 mod long;
+mod nextest;
 mod semver;
+mod step;
 mod steps;
 
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use background::Background;
-use steps::{Outcome, Step};
+use step::{Outcome, Stop};
+
+/// The name, outcome and duration of a step.
+type Report<'a> = (&'a str, Outcome, Duration);
 
 fn main() -> ExitCode {
     let mut arguments = std::env::args().skip(1).peekable();
-    let (command, steps) = match arguments.next_if_eq("long") {
-        Some(_) => ("cargo verify long", long::all()),
-        None => ("cargo verify", steps::all()),
-    };
+    let is_long = arguments.next_if_eq("long").is_some();
+    let (command, steps) = if is_long { ("cargo verify long", long::STEPS) } else { ("cargo verify", steps::STEPS) };
     let names: Vec<String> = arguments.collect();
-    if names.iter().any(|name| name == "--list") {
-        for step in &steps {
-            println!("{:<12} {}", step.name, step.about);
+    if names.iter().any(|name| ["--list", "--help", "-h"].contains(&name.as_str())) {
+        println!("Usage: {command} [STEP]...\n");
+        steps.iter().for_each(|step| println!("{:<12} {}", step.name, step.about));
+        if !is_long {
+            println!("\nAny other name runs all tests of that test binary or top module, such as `interop` or `wire`.");
         }
         return ExitCode::SUCCESS;
     }
-    if let Some(unknown) = names.iter().find(|name| steps.iter().all(|step| step.name != name.as_str())) {
+    let suites: Vec<&String> = names.iter().filter(|name| steps.iter().all(|step| step.name != *name)).collect();
+    if let Some(unknown) = suites.iter().find(|name| is_long || !name.chars().all(|c| c.is_alphanumeric() || c == '_'))
+    {
         println!("unknown step {unknown:?}; `{command} --list` lists the steps");
         return ExitCode::from(2);
     }
     let start = Instant::now();
-    let mut results = Vec::new();
-    let wanted = |step: &&Step| names.is_empty() || names.iter().any(|name| name == step.name);
-    let wanted: Vec<&Step> = steps.iter().filter(wanted).collect();
-    let program = std::env::current_exe().expect("a process knows its program");
-    let mut background = Vec::new();
-    for step in &wanted {
-        let beginning = wanted.iter().filter(|other| names.is_empty() && other.begins_with == Some(step.name));
-        background.push(Background::start(&program, beginning.map(|other| other.name).collect()));
-        let in_background = background.iter_mut().find_map(|group| group.wait_for(step.name));
-        let (outcome, elapsed) = in_background.unwrap_or_else(|| run(step));
-        let is_failed = matches!(outcome, Outcome::Failed(_));
-        results.push((step.name, outcome, elapsed));
-        if is_failed {
-            break;
+    let reports = std::thread::scope(|scope| {
+        // The installation mostly waits for downloads, so a full run starts it beside the lints. It ends before any test starts.
+        let mut installing = names.is_empty().then(|| scope.spawn(install::everything));
+        let wanted = steps.iter().filter(|step| names.is_empty() || names.iter().any(|name| name == step.name));
+        let wanted = wanted.map(|step| match installing.take_if(|_| step.name == install::STEP.name) {
+            Some(thread) => run(step.name, step.about, || thread.join().expect("the installation does not panic")),
+            None => run(step.name, step.about, step.run),
+        });
+        let mut reports = Vec::new();
+        for report in
+            wanted.chain(suites.iter().map(|name| run(name, "the tests with this name", || steps::suite(name))))
+        {
+            reports.push(report);
+            if let Some((_, Err(Stop::Failed(_)), _)) = reports.last() {
+                break;
+            }
         }
-    }
-    background.into_iter().for_each(Background::stop);
-    summary(command, &results, start.elapsed())
+        reports
+    });
+    summary(command, &reports, start.elapsed())
 }
 
-fn run(step: &Step) -> (Outcome, Duration) {
-    println!("── {} · {}", step.name, step.about);
+fn run<'a>(name: &'a str, about: &str, step: impl FnOnce() -> Outcome) -> Report<'a> {
+    println!("── {name} · {about}");
     let start = Instant::now();
-    let outcome = (step.run)();
+    let outcome = step();
     let elapsed = start.elapsed();
     match &outcome {
-        Outcome::Passed => println!("   {} passed in {:.1} s", step.name, elapsed.as_secs_f64()),
-        Outcome::Skipped(reason) => println!("   {} skipped: {reason}", step.name),
-        Outcome::Failed(output) => println!("{output}\n   {} FAILED after {:.1} s", step.name, elapsed.as_secs_f64()),
+        Ok(()) => println!("   {name} passed in {:.1} s", elapsed.as_secs_f64()),
+        Err(Stop::Skipped(reason)) => println!("   {name} skipped: {reason}"),
+        Err(Stop::Failed(output)) => println!("{output}\n   {name} FAILED after {:.1} s", elapsed.as_secs_f64()),
     }
-    (outcome, elapsed)
+    (name, outcome, elapsed)
 }
 
-fn summary(command: &str, results: &[(&str, Outcome, Duration)], total: Duration) -> ExitCode {
+fn summary(command: &str, results: &[Report<'_>], total: Duration) -> ExitCode {
     println!("\n{:<12} {:>8}  result", "step", "seconds");
     let mut failed = None;
     for (name, outcome, elapsed) in results {
         let result = match outcome {
-            Outcome::Passed => "passed",
-            Outcome::Skipped(_) => "skipped",
-            Outcome::Failed(_) => {
+            Ok(()) => "passed",
+            Err(Stop::Skipped(_)) => "skipped",
+            Err(Stop::Failed(_)) => {
                 failed = Some(name);
                 "FAILED"
             }

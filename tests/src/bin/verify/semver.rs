@@ -1,13 +1,10 @@
-//! Compares the public interface of the libraries with the released one: programs written for that must still compile.
+//! Compares the public interface of the libraries with each release: programs written for a release must still compile.
 
-use callboard_tests::binaries::workspace;
+use callboard_tests::binaries::{RELEASES, workspace};
 use callboard_tests::cargo::cargo_by;
 
 use crate::install;
-use crate::steps::{Outcome, missing, run};
-
-/// The commit with the released interface.
-const RELEASED: &str = "6f27ba6";
+use crate::step::{Outcome, missing, run};
 
 /// Reported changes that break no program, each as the start of its line and the reason. Only for items that were moved or
 /// hidden from the documentation.
@@ -18,18 +15,15 @@ const HARMLESS: [(&str, &str); 1] = [(
 
 /// Runs cargo-semver-checks for the published libraries.
 pub(crate) fn check() -> Outcome {
-    let program = match install::cargo_semver_checks() {
-        Ok(program) => program,
-        Err(problem) => return missing(problem),
-    };
-    let mut command = cargo_by(&program);
-    command.args(["semver-checks", "--package", "callboard", "--package", "callboard-proto"]);
-    command.args(["--baseline-rev", RELEASED, "--release-type", "minor"]);
-    command.env("CARGO_TARGET_DIR", workspace().join("target/semver"));
-    match run(command) {
-        Outcome::Failed(output) if is_harmless(&output) => Outcome::Passed,
-        outcome => outcome,
+    let binary = install::cargo_semver_checks().map_err(missing)?;
+    for commit in RELEASES {
+        let mut command = cargo_by(&binary);
+        command.args(["semver-checks", "--package", "callboard", "--package", "callboard-proto"]);
+        command.args(["--baseline-rev", commit, "--release-type", "minor"]);
+        command.env("CARGO_TARGET_DIR", workspace().join("target/semver"));
+        run(&mut command).or_else(|output| if is_harmless(&output) { Ok(()) } else { Err(output) })?;
     }
+    Ok(())
 }
 
 /// Whether the output of a failed run reports changes, and only those in [`HARMLESS`]. They are listed after `Failed in:`,

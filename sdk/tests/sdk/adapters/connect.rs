@@ -1,0 +1,79 @@
+//! TCP connections: which endpoint is selected, and what the stream reports about it.
+
+use std::sync::Arc;
+
+use callboard::balance::{PickRequest, Policy};
+use callboard::connect::{ConnectSettings, Connector};
+use callboard::tower::{Reason, RetryBudget};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpListener;
+
+use crate::adapters::backend::{catalog, closed_port, failures, in_flight};
+
+/// Starts a server that echoes bytes, and closes the connection when it receives `x`.
+async fn echo_bytes() -> std::net::SocketAddr {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    tokio::spawn(async move {
+        while let Ok((mut stream, _)) = listener.accept().await {
+            tokio::spawn(async move {
+                let mut byte = [0];
+                while stream.read_exact(&mut byte).await.is_ok() && byte != *b"x" {
+                    stream.write_all(&byte).await.unwrap();
+                }
+            });
+        }
+    });
+    address
+}
+
+#[tokio::test]
+async fn a_stream_is_in_flight_until_it_is_dropped() {
+    let balancer = catalog(&[closed_port().await, echo_bytes().await]).balancer("users", Policy::RoundRobin);
+    let connector = Connector::new(balancer.clone());
+    for _ in 0..6 {
+        let mut stream = connector.connect(&PickRequest::any()).await.unwrap();
+        assert_eq!(stream.endpoint().id(), "users-1");
+        assert_eq!(in_flight(&balancer), 1);
+        stream.write_all(b"a").await.unwrap();
+        assert_eq!(stream.read_u8().await.unwrap(), b'a');
+        drop(stream);
+        assert_eq!(in_flight(&balancer), 0);
+    }
+    assert_eq!(failures(&balancer), 1, "one failure, then the endpoint is ejected");
+}
+
+#[tokio::test]
+async fn a_stream_that_closes_before_the_first_byte_is_a_failure() {
+    let balancer = catalog(&[echo_bytes().await]).balancer("users", Policy::RoundRobin);
+    let connector = Connector::new(balancer.clone());
+    let mut stream = connector.connect(&PickRequest::any()).await.unwrap();
+    stream.write_all(b"x").await.unwrap();
+    assert_eq!(stream.read(&mut [0; 8]).await.unwrap(), 0);
+    assert_eq!(failures(&balancer), 1);
+    let mut stream = connector.connect(&PickRequest::any()).await.unwrap();
+    stream.write_all(b"ax").await.unwrap();
+    let mut all = Vec::new();
+    stream.read_to_end(&mut all).await.unwrap();
+    assert_eq!((all.as_slice(), failures(&balancer)), (b"a".as_slice(), 1));
+    drop((stream, connector.connect(&PickRequest::any()).await.unwrap()));
+    let stats = balancer.snapshot();
+    assert_eq!(
+        stats.members().first().unwrap().stats().abandoned(),
+        1,
+        "an unused stream is neither a success nor a failure"
+    );
+}
+
+#[tokio::test]
+async fn an_error_lists_all_attempts_and_retries_need_budget() {
+    let balancer = catalog(&[closed_port().await, closed_port().await]).balancer("users", Policy::RoundRobin);
+    let error = Connector::new(balancer.clone()).connect(&PickRequest::any()).await.unwrap_err();
+    assert_eq!((error.reason, error.attempts.len(), error.is_unsent()), (Reason::Connect, 2, true));
+    let budget = Arc::new(RetryBudget::new(0.0, 0));
+    let error =
+        Connector::with(balancer, ConnectSettings::default(), budget).connect(&PickRequest::any()).await.unwrap_err();
+    assert!(error.budget_spent && error.attempts.len() == 1);
+    let error = Connector::new(catalog(&[]).balancer("users", Policy::RoundRobin)).connect(&PickRequest::any()).await;
+    assert_eq!(error.unwrap_err().reason, Reason::NoEndpoint);
+}

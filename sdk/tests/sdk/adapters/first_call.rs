@@ -1,0 +1,176 @@
+//! The first call of a fresh process: every adapter waits for the registry's first answer, follows the registry's rules,
+//! and fails with the true reason.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use bytes::Bytes;
+use callboard::Client;
+use callboard::balance::{PickRequest, Policy};
+use callboard::testing::{Fault, Registry};
+use http_body_util::{BodyExt, Empty};
+use tokio::io::AsyncWriteExt;
+
+use crate::adapters::backend::echo;
+
+/// How long the registry takes for its first answer.
+const SLOW: Duration = Duration::from_millis(200);
+
+/// A registry that answers late and lists a server as `users`, and `old`, which is redirected to it.
+async fn registry() -> (Registry, SocketAddr) {
+    let (registry, (address, _)) = (Registry::start(), echo().await);
+    registry.add("users", "users-1", address.port());
+    let redirect = r#"{"Kind": "service-resolver", "Name": "old", "Redirect": {"Service": "users"}}"#;
+    let client = registry.client().unwrap();
+    let stored = client.request(http::Method::PUT, "/v1/config", redirect).await.unwrap();
+    assert!(stored.status.is_success(), "{stored:?}");
+    client.shutdown().await;
+    registry.fault("", "/v1/health", Fault::Slow(SLOW));
+    registry.fault("", "/v1/config", Fault::Slow(SLOW));
+    (registry, address)
+}
+
+/// Calls a service with a new client, as the first call of a process does.
+async fn by_http(client: &Client, service: &str) -> String {
+    let calls = client.http::<Empty<Bytes>>(service, Policy::default()).unwrap();
+    let response = calls.send(http::Request::get("/a").body(Empty::new()).unwrap()).await.unwrap();
+    String::from_utf8(response.into_body().collect().await.unwrap().to_bytes().to_vec()).unwrap()
+}
+
+async fn by_tcp(client: &Client, service: &str) -> String {
+    let mut stream = client.connect(service).await.unwrap();
+    stream.write_all(b"GET /a HTTP/1.1\r\n\r\n").await.unwrap();
+    format!("GET /a {}", stream.endpoint().id())
+}
+
+#[cfg(feature = "hyper")]
+async fn by_hyper(client: &Client, service: &str) -> String {
+    let connector = callboard::hyper::Connector::new(client);
+    let hyper = hyper_util::client::legacy::Client::builder(hyper_util::rt::TokioExecutor::new());
+    let hyper: hyper_util::client::legacy::Client<_, Empty<Bytes>> = hyper.build(connector);
+    let response = hyper.get(format!("http://{service}/a").parse().unwrap()).await.unwrap();
+    String::from_utf8(response.into_body().collect().await.unwrap().to_bytes().to_vec()).unwrap()
+}
+
+#[cfg(feature = "reqwest")]
+async fn by_reqwest(client: &Client, service: &str) -> String {
+    let balance = callboard::reqwest::Balance::new(client);
+    let web = reqwest_middleware::ClientBuilder::new(reqwest::Client::new()).with(balance).build();
+    web.get(format!("http://{service}/a")).send().await.unwrap().text().await.unwrap()
+}
+
+#[cfg(feature = "tower")]
+async fn by_tower(client: &Client, service: &str) -> String {
+    use tower::{Layer, ServiceExt, service_fn};
+
+    let maker = service_fn(async |endpoint: std::sync::Arc<callboard::endpoint::Endpoint>| {
+        let id = endpoint.id().to_owned();
+        Ok::<_, std::io::Error>(service_fn(move |path| {
+            std::future::ready(Ok::<_, std::io::Error>(format!("{path} {id}")))
+        }))
+    });
+    let balancer = client.balancer(service, Policy::default()).unwrap();
+    let calls = callboard::tower::BalanceLayer::new(balancer).follow_rules(client).layer(maker);
+    calls.oneshot("GET /a").await.unwrap()
+}
+
+macro_rules! first_calls {
+    ($($name:ident: $call:ident),* $(,)?) => {$(
+        #[tokio::test]
+        async fn $name() {
+            let (registry, _) = registry().await;
+            for service in ["users", "old"] {
+                let client = registry.client().unwrap();
+                let text = $call(&client, service).await;
+                assert!(text.starts_with("GET /a"), "{service}: {text}");
+                client.shutdown().await;
+            }
+        }
+    )*};
+}
+
+first_calls! {
+    the_http_client_waits_and_follows_rules: by_http,
+    a_tcp_connection_waits_and_follows_rules: by_tcp,
+}
+#[cfg(feature = "hyper")]
+first_calls! { the_connector_for_hyper_waits_and_follows_rules: by_hyper }
+#[cfg(feature = "reqwest")]
+first_calls! { the_middleware_for_reqwest_waits_and_follows_rules: by_reqwest }
+#[cfg(feature = "tower")]
+first_calls! { the_layer_for_tower_waits_and_follows_rules: by_tower }
+
+#[cfg(feature = "reqwest")]
+#[tokio::test]
+async fn the_resolver_for_reqwest_waits() {
+    let (registry, _) = registry().await;
+    let client = registry.client().unwrap();
+    let resolver = callboard::reqwest::Resolver::new(&client);
+    let web = reqwest::Client::builder().dns_resolver(resolver).build().unwrap();
+    assert!(web.get("http://users/a").send().await.unwrap().text().await.unwrap().starts_with("GET /a"));
+    client.shutdown().await;
+}
+
+#[cfg(feature = "tonic")]
+#[tokio::test]
+async fn the_channel_for_tonic_waits_and_follows_rules() {
+    let (registry, _) = registry().await;
+    for service in ["users", "old"] {
+        let client = registry.client().unwrap();
+        let channel = callboard::tonic::Channel::of(&client, service, Policy::default()).unwrap();
+        let mut health = tonic_health::pb::health_client::HealthClient::new(channel);
+        let request = tonic_health::pb::HealthCheckRequest { service: String::new() };
+        // The server answers, but does not speak gRPC.
+        let status = health.check(request).await.unwrap_err();
+        assert!(!status.message().contains("no endpoint"), "{service}: {status}");
+        client.shutdown().await;
+    }
+}
+
+#[tokio::test]
+async fn a_balancer_waits_when_it_is_asked_to() {
+    let (registry, address) = registry().await;
+    let client = registry.client().unwrap();
+    let balancer = client.balancer("users", Policy::default()).unwrap();
+    let early = balancer.pick(&PickRequest::any()).unwrap_err().to_string();
+    assert!(early.contains("no registry has answered yet"), "{early}");
+    let picked = balancer.pick_ready(&PickRequest::any()).await.unwrap();
+    assert_eq!(picked.endpoint().port(), address.port());
+    client.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_error_says_why_there_is_no_endpoint() {
+    let registry = Registry::start();
+    registry.add("critical", "critical-1", 1);
+    registry.set_status("critical-1", callboard::CheckStatus::Critical, "broken");
+    let client = registry.builder().discover_timeout(Duration::from_secs(3)).build().unwrap();
+    let error = async |client: &Client, service: &str| client.connect(service).await.unwrap_err().to_string();
+    let unknown = error(&client, "unknown").await;
+    assert!(unknown.contains("lists no instance"), "{unknown}");
+    let critical = error(&client, "critical").await;
+    assert!(critical.contains("none of its 1 instances is passing"), "{critical}");
+    registry.fault("", "/", Fault::Status(500, "No cluster leader"));
+    let before = tokio::time::Instant::now();
+    let silent = error(&client, "users").await;
+    assert!(silent.contains("no answer from the registry for 3") && silent.contains("No cluster leader"), "{silent}");
+    assert!(before.elapsed() < Duration::from_secs(4), "{:?}", before.elapsed());
+    client.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn what_a_watch_learnt_stays_for_a_while() {
+    let registry = Registry::start();
+    registry.add("users", "users-1", 1);
+    let client = registry.client().unwrap();
+    client.watch("users").unwrap().ready(1, Duration::from_secs(10)).await.unwrap();
+    registry.fault("", "/v1/health", Fault::Hang);
+    tokio::time::sleep(Duration::from_secs(20)).await;
+    assert!(client.balancer("users", Policy::default()).unwrap().pick(&PickRequest::any()).is_ok());
+    client.forget("users");
+    client.watch("other").unwrap();
+    assert_eq!(client.watches().len(), 1);
+    tokio::time::sleep(Duration::from_secs(90)).await;
+    assert!(client.watches().is_empty(), "an unused watch ends");
+    client.shutdown().await;
+}

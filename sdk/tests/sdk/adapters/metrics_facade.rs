@@ -1,0 +1,181 @@
+//! Metrics as a recorder receives them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
+use std::time::Duration;
+
+use bytes::Bytes;
+use callboard::balance::{PickRequest, Policy};
+use callboard::endpoint::{Health, Outcome};
+use callboard::metrics::{
+    ABANDONED, CALLS, CALLS_FAILED, EJECTIONS, ENDPOINTS, HEDGES, IN_FLIGHT, OUTCOMES_FAILED, PICKS, RETRIES, Reporter,
+    SNAPSHOT_AGE, TRIES_FAILED,
+};
+use callboard::tower::HttpService;
+use http::Request;
+use http_body_util::Empty;
+use metrics::{Counter, Gauge, Histogram, Key, KeyName, Metadata, Recorder, SharedString, Unit};
+use parking_lot::Mutex;
+
+use crate::adapters::backend::{catalog, closed_port, echo, endpoints};
+use callboard::testing::Registry;
+
+/// Keeps the value of each metric as `name{label=value,…}`; gauges as the bits of their value.
+#[derive(Default)]
+struct Recorded(Mutex<BTreeMap<String, Arc<AtomicU64>>>);
+
+impl Recorded {
+    fn cell(&self, key: &Key) -> Arc<AtomicU64> {
+        let labels: Vec<String> = key.labels().map(|label| format!("{}={}", label.key(), label.value())).collect();
+        let name = format!("{}{{{}}}", key.name(), labels.join(","));
+        Arc::clone(self.0.lock().entry(name).or_default())
+    }
+
+    fn count(&self, name: &str, labels: &str) -> u64 {
+        self.0.lock().get(&format!("{name}{{{labels}}}")).map_or(0, |cell| cell.load(SeqCst))
+    }
+
+    fn gauge(&self, name: &str, labels: &str) -> f64 {
+        f64::from_bits(self.count(name, labels))
+    }
+}
+
+impl Recorder for Recorded {
+    fn describe_counter(&self, _: KeyName, _: Option<Unit>, _: SharedString) {}
+    fn describe_gauge(&self, _: KeyName, _: Option<Unit>, _: SharedString) {}
+    fn describe_histogram(&self, _: KeyName, _: Option<Unit>, _: SharedString) {}
+
+    fn register_counter(&self, key: &Key, _: &Metadata<'_>) -> Counter {
+        Counter::from_arc(self.cell(key))
+    }
+
+    fn register_gauge(&self, key: &Key, _: &Metadata<'_>) -> Gauge {
+        Gauge::from_arc(self.cell(key))
+    }
+
+    fn register_histogram(&self, _: &Key, _: &Metadata<'_>) -> Histogram {
+        Histogram::noop()
+    }
+}
+
+#[tokio::test]
+async fn each_event_is_reported_once() {
+    let recorded = Recorded::default();
+    let _recorder = metrics::set_default_local_recorder(&recorded);
+    let (address, _) = echo().await;
+    let catalog = catalog(&[closed_port().await, address]);
+    let balancer = catalog.balancer("users", Policy::RoundRobin);
+    let calls = HttpService::<Empty<Bytes>>::new(balancer.clone());
+    let get = || Request::get("/").body(Empty::new()).unwrap();
+    for _ in 0..5 {
+        drop(calls.send(get()).await.unwrap());
+    }
+    let failed = "service=users,policy=round_robin,reason=connect";
+    let granted = "service=users,policy=round_robin,granted=true";
+    assert_eq!(
+        (recorded.count(TRIES_FAILED, failed), recorded.count(RETRIES, granted)),
+        (1, 1),
+        "these are reported immediately"
+    );
+
+    let mut reporter = Reporter::new();
+    let held = calls.send(get()).await.unwrap();
+    for _ in 0..2 {
+        reporter.report(&[balancer.clone(), catalog.balancer("users", Policy::default())]);
+        assert_eq!(recorded.count(PICKS, "service=users"), 7, "six calls and a retry");
+        assert_eq!(recorded.count(OUTCOMES_FAILED, "service=users"), 1);
+        assert_eq!(recorded.gauge(IN_FLIGHT, "service=users"), 1.0);
+        let states = ["healthy", "unhealthy", "aside"]
+            .map(|state| recorded.gauge(ENDPOINTS, &format!("service=users,state={state}")));
+        assert_eq!(states, [2.0, 0.0, 1.0]);
+        assert_eq!(recorded.count(EJECTIONS, "service=users"), 1);
+    }
+    for policy in ["round_robin", "least_request"] {
+        let age = recorded.gauge(SNAPSHOT_AGE, &format!("service=users,policy={policy}"));
+        assert!((0.0..3600.0).contains(&age), "{age}");
+    }
+
+    // An endpoint that was removed is reported until its last call has ended.
+    let mut next = endpoints(&[address]);
+    next[0] = next[0].clone().with_health(Health::Critical);
+    catalog.set("users", next);
+    reporter.report(std::slice::from_ref(&balancer));
+    assert_eq!(recorded.gauge(IN_FLIGHT, "service=users"), 1.0);
+    assert_eq!(recorded.gauge(ENDPOINTS, "service=users,state=unhealthy"), 1.0);
+    drop(held);
+    reporter.report(&[balancer]);
+    assert_eq!(recorded.gauge(IN_FLIGHT, "service=users"), 0.0);
+    assert_eq!(recorded.count(PICKS, "service=users"), 7);
+}
+
+#[tokio::test]
+async fn an_abandoned_call_is_reported_after_its_endpoint_was_removed() {
+    let recorded = Recorded::default();
+    let _recorder = metrics::set_default_local_recorder(&recorded);
+    let catalog = catalog(&["127.0.0.1:1".parse().unwrap()]);
+    let balancer = catalog.balancer("users", Policy::default());
+    let mut reporter = Reporter::new();
+    let (first, second) = (balancer.pick(&PickRequest::any()).unwrap(), balancer.pick(&PickRequest::any()).unwrap());
+    reporter.report(std::slice::from_ref(&balancer));
+    catalog.set("users", []);
+    reporter.report(std::slice::from_ref(&balancer));
+    drop(first);
+    second.finish(Outcome::Failed);
+    reporter.report(&[balancer]);
+    let counts = [PICKS, ABANDONED, OUTCOMES_FAILED].map(|name| recorded.count(name, "service=users"));
+    assert_eq!((counts, recorded.gauge(IN_FLIGHT, "service=users")), ([2, 1, 1], 0.0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_client_reports_until_it_is_shut_down() {
+    let recorded = Recorded::default();
+    let _recorder = metrics::set_default_local_recorder(&recorded);
+    let registry = Registry::start();
+    registry.add("web", "web-1", 80);
+    let client = registry.client().unwrap();
+    let balancer = client.balancer("web", Policy::RoundRobin).unwrap();
+    client.watch("web").unwrap().ready(1, Duration::from_secs(10)).await.unwrap();
+    let reporting = tokio::spawn({
+        let client = client.clone();
+        async move { client.report_metrics(Duration::from_secs(5)).await }
+    });
+    balancer.pick(&PickRequest::any()).unwrap().finish(Outcome::Success);
+    tokio::time::sleep(Duration::from_secs(6)).await;
+    assert_eq!(recorded.count(PICKS, "service=web"), 1);
+    balancer.pick(&PickRequest::any()).unwrap().finish(Outcome::Success);
+    client.shutdown().await;
+    reporting.await.unwrap();
+    assert_eq!(recorded.count(PICKS, "service=web"), 2, "the shutdown reports a last time");
+}
+
+#[tokio::test(start_paused = true)]
+async fn calls_are_counted_by_result_after_their_service_was_dropped() {
+    let recorded = Recorded::default();
+    let _recorder = metrics::set_default_local_recorder(&recorded);
+    let registry = Registry::start();
+    let client = registry.client().unwrap();
+    let get = || Request::get("/").body(Empty::<Bytes>::new()).unwrap();
+    let reporting = tokio::spawn({
+        let client = client.clone();
+        async move { client.report_metrics(Duration::from_secs(5)).await }
+    });
+    let (first, second) = [(); 2].map(|()| client.http::<Empty<Bytes>>("users", Policy::RoundRobin).unwrap()).into();
+    assert!(Arc::ptr_eq(first.stats(), second.stats()), "one service and policy share their statistics");
+    for calls in [&first, &second, &second] {
+        assert!(calls.send(get()).await.is_err(), "the service has no endpoints");
+    }
+    tokio::time::sleep(Duration::from_secs(6)).await;
+    let labels = "service=users,policy=round_robin";
+    let no_endpoint = format!("{labels},reason={}", callboard::call::Reason::NoEndpoint.as_str());
+    let counts =
+        || [recorded.count(CALLS, labels), recorded.count(CALLS_FAILED, &no_endpoint), recorded.count(HEDGES, labels)];
+    assert_eq!(counts(), [3, 3, 0]);
+    assert!(first.send(get()).await.is_err());
+    drop((first, second));
+    tokio::time::sleep(Duration::from_secs(6)).await;
+    assert_eq!(counts(), [4, 4, 0], "reported once");
+    client.shutdown().await;
+    reporting.await.unwrap();
+    assert_eq!(counts(), [4, 4, 0]);
+}

@@ -1,0 +1,20 @@
+//! The adapters with real sockets: calls skip an endpoint that does not listen, and no call stays in flight when a
+//! partly read response is dropped. One file per adapter, compiled with its feature.
+
+#[cfg(feature = "axum")]
+mod axum_server;
+mod backend;
+mod connect;
+mod first_call;
+#[cfg(feature = "hyper")]
+mod hyper_client;
+#[cfg(feature = "metrics")]
+mod metrics_facade;
+#[cfg(feature = "reqwest")]
+mod reqwest_client;
+#[cfg(feature = "tonic")]
+mod tonic_channel;
+#[cfg(feature = "tower")]
+mod tower_layers;
+#[cfg(any(feature = "reqwest", feature = "tonic", feature = "tower"))]
+mod undelivered;

@@ -1,0 +1,29 @@
+//! Tests of the SDK through its public interface, against the testing kit and servers in this process.
+//!
+//! Tests with a real control node are in `tests/data_plane` of the workspace.
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+mod adapters;
+mod bounded;
+mod calls;
+mod dns;
+mod elections;
+mod gray_failures;
+mod identity;
+mod kit;
+mod lock_simulation;
+mod locks;
+mod mesh;
+mod peers;
+mod probes;
+mod quality;
+mod registration;
+mod released;
+mod retries;
+mod rules;
+mod servers;
+mod simulation;
+mod stuck;
+mod values;
+mod watch;
+mod world;

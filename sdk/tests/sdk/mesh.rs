@@ -1,0 +1,96 @@
+//! TLS with a service whose certificate has expired: each side refuses it, and says why.
+#![cfg(feature = "tls")]
+
+use std::collections::HashMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use callboard::balance::Policy;
+use callboard::call::{HttpService, HttpSettings};
+use callboard::catalog::Catalog;
+use callboard::endpoint::Endpoint;
+use callboard::mesh::Mesh;
+use callboard::{Client, Error};
+use http::{Request, Response};
+use hyper::service::service_fn;
+use hyper_util::rt::TokioIo;
+use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair, SanType, date_time_ymd};
+use serde_json::{Value, json};
+use tokio::net::TcpListener;
+
+const DOMAIN: &str = "11111111-2222-3333-4444-555555555555.consul";
+
+/// Serves these answers by path. Blocking queries wait forever, because the answers do not change.
+async fn registry(answers: HashMap<String, Value>) -> SocketAddr {
+    let (listener, answers) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), Arc::new(answers));
+    let address = listener.local_addr().unwrap();
+    tokio::spawn(async move {
+        while let Ok((stream, _)) = listener.accept().await {
+            let answers = Arc::clone(&answers);
+            let service = service_fn(move |request: Request<hyper::body::Incoming>| {
+                let answer = answers.get(request.uri().path()).map(Value::to_string);
+                async move {
+                    if request.uri().query().is_some_and(|query| query.contains("index=")) {
+                        std::future::pending::<()>().await;
+                    }
+                    let status = if answer.is_some() { 200 } else { 404 };
+                    let response = Response::builder().status(status).header("X-Consul-Index", 1);
+                    response.body(answer.unwrap_or_default())
+                }
+            });
+            tokio::spawn(hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(stream), service));
+        }
+    });
+    address
+}
+
+/// Returns a certificate that is valid up to the first day of a year.
+fn leaf(authority: &CertifiedIssuer<'_, KeyPair>, service: &str, year: i32) -> (String, Value) {
+    let uri = format!("spiffe://{DOMAIN}/ns/default/dc/dc1/svc/{service}");
+    let mut params = CertificateParams::default();
+    params.subject_alt_names = vec![SanType::URI(uri.as_str().try_into().unwrap())];
+    params.not_after = date_time_ymd(year, 1, 1);
+    let key = KeyPair::generate().unwrap();
+    let certificate = params.signed_by(&key, authority).unwrap();
+    let leaf = json!({"SerialNumber": "01", "CertPEM": certificate.pem(), "PrivateKeyPEM": key.serialize_pem(),
+        "Service": service, "ServiceURI": uri, "ValidAfter": "", "ValidBefore": "", "CreateIndex": 1, "ModifyIndex": 1});
+    (format!("/v1/agent/connect/ca/leaf/{service}"), leaf)
+}
+
+/// Calls a service. Returns the errors of the caller and of the server.
+async fn call(caller: &Mesh, server: &Mesh, service: &str) -> (Error, Error) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let endpoint = Endpoint::new("one", "127.0.0.1", listener.local_addr().unwrap().port());
+    let balancer = Catalog::fixed([(service, [endpoint])]).balancer(service, Policy::default());
+    let settings = HttpSettings::default().tls(caller.calls_to(service).unwrap());
+    let calls: HttpService<String> = HttpService::with(balancer, settings, Arc::default());
+    let accepted = async {
+        let (stream, _) = listener.accept().await.unwrap();
+        drop(listener);
+        server.accept(stream).await
+    };
+    let (response, accepted) = tokio::join!(calls.get("/"), accepted);
+    (response.unwrap_err().into(), accepted.unwrap_err())
+}
+
+#[tokio::test]
+async fn an_expired_certificate_is_refused_with_the_reason() {
+    let mut params = CertificateParams::default();
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    let authority = CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap();
+    let root = json!({"ID": "1", "Name": "root", "SerialNumber": 1, "SigningKeyID": "", "ExternalTrustDomain": "",
+        "NotBefore": "", "NotAfter": "", "RootCert": authority.pem(), "IntermediateCerts": null, "Active": true,
+        "PrivateKeyType": "ec", "PrivateKeyBits": 256, "CreateIndex": 1, "ModifyIndex": 1});
+    let roots = json!({"ActiveRootID": "1", "TrustDomain": DOMAIN, "Roots": [root]});
+    let leaves = [leaf(&authority, "web", 4000), leaf(&authority, "old", 2001)];
+    let answers = leaves.into_iter().chain([("/v1/agent/connect/ca/roots".to_owned(), roots)]);
+    let registry = registry(answers.collect()).await;
+
+    let client = Client::builder().server(registry.to_string()).build().unwrap();
+    let (web, old) = (client.mesh("web").await.unwrap(), client.mesh("old").await.unwrap());
+    let (_, server) = call(&old, &web, "web").await;
+    assert!(server.to_string().contains("certificate expired"), "{server}");
+    let (caller, _) = call(&web, &old, "old").await;
+    assert!(caller.to_string().contains("certificate expired"), "{caller}");
+    client.shutdown().await;
+}

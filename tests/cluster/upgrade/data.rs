@@ -1,0 +1,114 @@
+//! The data directories and snapshots of a released server open whole.
+
+use std::path::Path;
+use std::process::Command;
+
+use callboard_tests::http::Http;
+use callboard_tests::member::LONG;
+use callboard_tests::node::{MANAGEMENT, Node};
+use callboard_tests::{binaries, wait};
+use serde_json::{Value, json};
+
+use crate::node_port::node_port;
+
+/// The secret of a token that may read keys.
+const READER: &str = "5d2f7b0c-3a41-4e8b-9c6d-0f1e2a3b4c5d";
+
+/// Reads that together cover every table that [`fill`] writes.
+const READS: [&str; 11] = [
+    "/v1/kv/?recurse",
+    "/v1/health/service/db",
+    "/v1/catalog/connect/db",
+    "/v1/session/list",
+    "/v1/query",
+    "/v1/config/service-defaults",
+    "/v1/config/service-intentions",
+    "/v1/connect/ca/roots",
+    "/v1/acl/policy/name/reader",
+    "/v1/acl/roles",
+    "/v1/catalog/node/external",
+];
+
+fn start(release: &str, directory: &Path, flags: &[&str]) -> Node {
+    let mut command = Command::new(binaries::released(release));
+    command.args(Node::command(Some(directory), &[]).get_args()).args(flags);
+    Node::from_command(&mut command, Some(directory))
+}
+
+fn fill(http: Http) {
+    let put = |path: &str, body: Value| http.put_json(path, &body);
+    let check = json!({"CheckID": "db-up", "Name": "up", "ServiceID": "db", "Status": "warning", "Output": "slow"});
+    let db = json!({"ID": "db", "Service": "db", "Port": 5432, "Tags": ["primary"], "Meta": {"zone": "a"}});
+    let proxy = json!({"Service": "db-proxy", "Kind": "connect-proxy", "Port": 21000, "Proxy": {"DestinationServiceName": "db"}});
+    put("/v1/catalog/register", json!({"Node": "external", "Address": "192.0.2.1", "Service": db, "Check": check}));
+    put("/v1/catalog/register", json!({"Node": "external", "Address": "192.0.2.1", "Service": proxy}));
+    let session = put("/v1/session/create", json!({"Node": "external", "Checks": ["db-up"]})).json();
+    put(&format!("/v1/kv/lock?acquire={}", session["ID"].as_str().expect("a session id")), json!("holder"));
+    put("/v1/kv/app/greeting?flags=7", json!("hello"));
+    put("/v1/query", json!({"Name": "primary", "Service": {"Service": "db", "Tags": ["primary"]}}));
+    put("/v1/config", json!({"Kind": "service-defaults", "Name": "db", "Protocol": "http"}));
+    put(
+        "/v1/config",
+        json!({"Kind": "service-intentions", "Name": "db", "Sources": [{"Name": "web", "Action": "deny"}]}),
+    );
+    put("/v1/acl/policy", json!({"Name": "reader", "Rules": r#"key_prefix "app/" { policy = "read" }"#}));
+    put("/v1/acl/role", json!({"Name": "readers", "Policies": [{"Name": "reader"}]}));
+    put("/v1/acl/token", json!({"SecretID": READER, "Roles": [{"Name": "readers"}]}));
+    wait::until_true("the CA", LONG, || http.get("/v1/connect/ca/roots").text().contains("BEGIN CERTIFICATE"));
+}
+
+/// Whether `new` has every value of `old`. A later release may add fields.
+fn contains(new: &Value, old: &Value) -> bool {
+    match (new, old) {
+        (Value::Object(_), Value::Object(old)) => old.iter().all(|(name, old)| contains(&new[name], old)),
+        (Value::Array(new), Value::Array(old)) => {
+            new.len() == old.len() && new.iter().zip(old).all(|(new, old)| contains(new, old))
+        }
+        _ => new == old,
+    }
+}
+
+pub(super) fn every_table_survives_in_the_data_directory_and_in_a_snapshot(release: &str) {
+    let acl = json!({"enabled": true, "default_policy": "deny", "tokens": {"initial_management": MANAGEMENT}});
+    let directory = tempfile::tempdir().expect("creating a temporary directory succeeds");
+    let [settings, data, empty] = ["settings.json", "data", "empty"].map(|name| directory.path().join(name));
+    std::fs::write(&settings, json!({"acl": acl, "connect": {"enabled": true}}).to_string()).expect("writing succeeds");
+    let flags = ["-config-file", settings.to_str().expect("the path is UTF-8")];
+    let read = |node: &Node| READS.map(|path| node.http.with_token(MANAGEMENT).get(path).ok().json());
+
+    let old = start(release, &data, &flags);
+    fill(old.http.with_token(MANAGEMENT));
+    let written = read(&old);
+    let snapshot = old.http.with_token(MANAGEMENT).get("/v1/snapshot").ok().body;
+    drop(old);
+
+    let check = |when: &str, node: &Node| {
+        for ((path, old), new) in READS.iter().zip(&written).zip(read(node)) {
+            assert!(*old != json!([]) && contains(&new, old), "{when}: {path} was {old}, and is {new}");
+        }
+        let statuses = ["/v1/kv/app/greeting", "/v1/kv/lock"].map(|path| node.http.with_token(READER).get(path).status);
+        assert_eq!(statuses, [200, 403], "{when}: the token keeps its permissions");
+    };
+    let upgraded = Node::durable_with(&data, &flags);
+    check("upgraded", &upgraded);
+    check("restarted", &upgraded.killed_and_started());
+    let restored = Node::durable_with(&empty, &flags);
+    let _ = restored.http.with_token(MANAGEMENT).put("/v1/snapshot", snapshot).ok();
+    check("restored", &restored);
+}
+
+pub(super) fn a_log_with_an_unreadable_entry_opens(release: &str) {
+    let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let mut node = start(release, folder.path(), &[]);
+    let _ = node.http.put("/v1/kv/before", "x").ok();
+    // The released program writes the entry and ends, because it cannot read it.
+    let _ = Http::new(node_port(&node)).request("POST", "/internal/propose", b"hello");
+    assert!(!node.process.wait(LONG).success());
+    let node = Node::durable(folder.path());
+    assert!(node.process.stderr().contains("skipping a log entry"), "{}", node.process.stderr());
+    let _ = node.http.put("/v1/kv/after", "x").ok();
+    let node = node.killed_and_started();
+    for key in ["before", "after"] {
+        assert_eq!(node.http.get(&format!("/v1/kv/{key}?raw")).text(), "x");
+    }
+}

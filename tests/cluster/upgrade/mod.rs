@@ -1,0 +1,45 @@
+//! Upgrades from each released commit, with its real binary. `cargo verify long upgrade` builds these and runs the tests.
+//!
+//! A case is a function of the commit. The macro makes a test of each case for each release.
+
+mod data;
+mod mixed;
+mod rolling;
+mod services;
+
+use callboard_tests::binaries::RELEASES;
+
+/// The release with data directory format 1. Going back to it requires `callboard data-dir downgrade`.
+const FORMAT_1: &str = RELEASES[0];
+
+/// Declares the tests of a release: the common cases, and those that follow its commit.
+macro_rules! release {
+    ($name:ident, $commit:expr $(, $file:ident :: $case:ident)*) => {
+        mod $name {
+            release!(@tests $commit,
+                data::every_table_survives_in_the_data_directory_and_in_a_snapshot,
+                mixed::no_decision_is_stored_beside_a_released_server,
+                mixed::a_released_client_agent_goes_on_beside_decisions,
+                rolling::servers_are_upgraded_under_load,
+                services::services_in_data_directories_stay,
+                services::services_registered_after_a_downgrade_stay
+                $(, $file::$case)*
+            );
+        }
+    };
+    (@tests $commit:expr $(, $file:ident :: $case:ident)*) => {
+        $(#[test]
+        #[ignore = "needs the released binaries: cargo verify long upgrade"]
+        fn $case() {
+            super::$file::$case($commit);
+        })*
+    };
+}
+
+release!(
+    from_6f27ba6,
+    super::RELEASES[0],
+    data::a_log_with_an_unreadable_entry_opens,
+    mixed::servers_that_cannot_read_secrets_get_hashes
+);
+release!(from_5d1e73a, super::RELEASES[1]);

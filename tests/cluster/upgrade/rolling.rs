@@ -1,0 +1,110 @@
+//! A rolling upgrade of three servers from the released program to the present one, under load, and the way back.
+#![allow(clippy::print_stdout, reason = "the suite prints figures")]
+
+use std::net::SocketAddr;
+use std::path::Path;
+use std::process::Command;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+
+use callboard_tests::http::Http;
+use callboard_tests::member::{LONG, Member, downgrade, has_settled_voters, text, wait_for_leader};
+use callboard_tests::{binaries, wait};
+
+/// The number of writers.
+const WRITERS: usize = 4;
+
+/// Whether a member reports all three servers as healthy voters.
+fn is_healthy(member: &Member) -> bool {
+    member.get("/v1/operator/autopilot/health").is_some_and(|health| has_settled_voters(&health, 3))
+}
+
+/// Restarts a server with another program on the same data folder, as a service manager does.
+fn exchange(servers: &mut [Member], ports: &[[String; 3]], at: usize, program: &Path, dir: &Path) {
+    servers[at].process.terminate();
+    assert!(servers[at].process.wait(LONG).success(), "{}", servers[at].process.stderr());
+    let (name, ports) = (servers[at].name.clone(), ports[at].clone());
+    if program == binaries::released_path(super::FORMAT_1) {
+        downgrade(&dir.join(&name));
+    }
+    servers[at] = start(&name, program, dir, &ports);
+    wait::until_true("the server to be healthy again", LONG * 2, || servers.iter().all(is_healthy));
+}
+
+/// The ports of a server: HTTP, between nodes, gossip.
+fn ports(server: &Member) -> [String; 3] {
+    let own = server.get("/v1/agent/self").expect("the agent's own data");
+    let member = &own["Member"];
+    [server.http.address.port().to_string(), text(&member["Tags"]["port"]), member["Port"].to_string()]
+}
+
+fn start(name: &str, program: &Path, dir: &Path, ports: &[String; 3]) -> Member {
+    let [http, server, gossip] = ports;
+    let flags =
+        ["-server", "-bootstrap-expect", "3", "-http-port", http, "-server-port", server, "-serf-lan-port", gossip];
+    Member::at("127.0.0.1", Command::new(program), name, dir, &flags, r#"{"leave_on_terminate": false}"#)
+}
+
+pub(super) fn servers_are_upgraded_under_load(release: &str) {
+    let released = binaries::released(release);
+    let present = binaries::control();
+    let dir = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let free = [0; 3].map(|port: u16| port.to_string());
+    let mut servers: Vec<Member> = ["s1", "s2", "s3"].map(|name| start(name, &released, dir.path(), &free)).into();
+    servers[1].join(&servers[0]);
+    servers[2].join(&servers[0]);
+    servers.iter().for_each(wait_for_leader);
+    wait::until_true("three healthy voters", LONG * 2, || servers.iter().all(is_healthy));
+    let ports: Vec<[String; 3]> = servers.iter().map(ports).collect();
+    let addresses: Vec<SocketAddr> = servers.iter().map(|server| server.http.address).collect();
+    let ended = AtomicBool::new(false);
+    let written = thread::scope(|scope| {
+        let writers: Vec<_> = (0..WRITERS)
+            .map(|writer| {
+                let (addresses, ended) = (&addresses, &ended);
+                scope.spawn(move || write_until(writer, addresses, ended))
+            })
+            .collect();
+        let end = End(&ended);
+        for program in [&present, &released, &present] {
+            for at in 0..3 {
+                exchange(&mut servers, &ports, at, program, dir.path());
+            }
+        }
+        drop(end);
+        writers.into_iter().map(|writer| writer.join().expect("every write succeeds")).collect::<Vec<usize>>()
+    });
+    for (writer, count) in written.iter().enumerate() {
+        let keys = servers[0].get(&format!("/v1/kv/{writer}/?keys")).expect("keys");
+        assert_eq!(keys.as_array().map(Vec::len), Some(*count), "writes of {writer} are lost");
+    }
+    println!(
+        "figure: {} writes during three rolling exchanges of the program, none failed or lost",
+        written.iter().sum::<usize>()
+    );
+}
+
+/// Ends the writers, also when the test fails.
+struct End<'a>(&'a AtomicBool);
+
+impl Drop for End<'_> {
+    fn drop(&mut self) {
+        self.0.store(true, Ordering::Release);
+    }
+}
+
+/// Writes new keys until the end, each at the next server that accepts it, and returns how many there are.
+fn write_until(writer: usize, addresses: &[SocketAddr], ended: &AtomicBool) -> usize {
+    let mut count = 0;
+    while !ended.load(Ordering::Acquire) {
+        let path = format!("/v1/kv/{writer}/{count}");
+        let mut turn = writer;
+        wait::until_true("one of three servers to accept a write", LONG, || {
+            turn += 1;
+            let reply = Http::new(addresses[turn % addresses.len()]).request("PUT", &path, b"x");
+            reply.is_ok_and(|reply| reply.status == 200)
+        });
+        count += 1;
+    }
+    count
+}

@@ -1,0 +1,18 @@
+//! Tests of the SDK and the sidecar with real control nodes.
+//!
+//! | Module | Subject |
+//! | --- | --- |
+//! | `contract` | the same cases against the testing kit, a control node and an external server |
+//! | `application`, `examples` | applications with the SDK |
+//! | `sidecar`, `replacement` | applications with a sidecar; sidecars that are replaced under load |
+//! | `cold_start` | clients that start while the registry is unreachable |
+//! | `presence`, `chaos` | killed processes; faults in sequence under constant load |
+
+mod application;
+mod chaos;
+mod cold_start;
+mod contract;
+mod examples;
+mod presence;
+mod replacement;
+mod sidecar;

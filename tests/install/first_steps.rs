@@ -1,0 +1,63 @@
+//! Runs the commands of the sidecar's first page as they stand, in a network of their own, because they use fixed ports.
+
+use std::fs;
+use std::os::unix::fs::{PermissionsExt, symlink};
+use std::path::Path;
+use std::time::Duration;
+
+use callboard_tests::namespace::Namespace;
+use callboard_tests::{binaries, needs, wait};
+
+use crate::shell::{Session, commands};
+
+const LIMIT: Duration = Duration::from_secs(60);
+
+/// Stands in for cargo, because the programs are built already.
+const CARGO: &str = "#!/bin/sh\n[ \"$*\" = 'build --package callboard-control --package callboard-sidecar' ]\n";
+
+fn prepare(folder: &Path) {
+    let programs = folder.join("target/debug");
+    fs::create_dir_all(&programs).expect("creating folders succeeds");
+    for program in [binaries::control(), binaries::sidecar()] {
+        symlink(&program, programs.join(program.file_name().expect("a program has a name"))).expect("linking succeeds");
+    }
+    let cargo = programs.join("cargo");
+    fs::write(&cargo, CARGO).expect("writing succeeds");
+    fs::set_permissions(cargo, fs::Permissions::from_mode(0o755)).expect("setting the mode succeeds");
+}
+
+#[test]
+#[ignore = "needs root for network namespaces: cargo verify"]
+fn the_first_page_of_the_sidecar_works_when_pasted() {
+    let bash = needs::program("bash");
+    needs::program("curl");
+    let page = binaries::workspace().join("sidecar/docs/first-steps.md");
+    let page = fs::read_to_string(page).expect("the page exists");
+    let (stop, steps) = commands(&page).split_last().map(|(stop, steps)| (*stop, steps.concat())).expect("commands");
+    let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    prepare(folder.path());
+    // The last block ends what the others have started; before that, the test looks at it.
+    let script = format!(
+        "cd '{0}'\nexport TMPDIR='{0}' PATH='{0}/target/debug':\"$PATH\"\n{steps}\
+         echo all steps done\nuntil [ -e '{0}/seen' ]; do sleep 0.1; done\n{stop}echo all stopped\n",
+        folder.path().display()
+    );
+    let network = Namespace::make("steps");
+    let session = Session::start(network.inside(&bash), &script);
+    let shell = &session.0;
+    let printed = |text: &str| {
+        wait::until_true(text, LIMIT, || shell.stdout().contains(text));
+    };
+    printed("all steps done");
+    let logged = |parts: &[&str]| {
+        wait::until_true(&format!("a line with {parts:?} in the log"), LIMIT, || {
+            shell.stderr().lines().any(|line| parts.iter().all(|part| line.contains(part)))
+        });
+    };
+    assert!(shell.stdout().matches("Directory listing for /").count() >= 3, "{}", shell.stdout());
+    logged(&["GET \"/\" 200", "service=web", "instance=web-"]);
+    logged(&["GET \"/\" 200", "service=inbound:users", "caller=shop"]);
+    logged(&["DELETE \"/\" 403", "error=denied", "shop calling users: an intention denies the request"]);
+    fs::write(folder.path().join("seen"), "").expect("writing succeeds");
+    printed("all stopped");
+}

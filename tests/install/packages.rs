@@ -1,0 +1,72 @@
+//! The Debian packages: their units are valid, and start the programs with the configuration that comes with them.
+
+use std::fs;
+use std::os::unix::net::UnixDatagram;
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use callboard_tests::namespace::Namespace;
+use callboard_tests::process::Process;
+use callboard_tests::process::succeed;
+use callboard_tests::{binaries, needs};
+
+const LIMIT: Duration = Duration::from_secs(60);
+
+#[test]
+#[ignore = "needs root for network namespaces: cargo verify"]
+fn the_units_of_the_packages_start_both_programs() {
+    let dpkg = needs::program("dpkg-deb");
+    let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let (out, root) = (folder.path().join("out"), folder.path().join("root"));
+    let control = binaries::control();
+    let programs = control.parent().expect("a program is in a folder");
+    let mut build = Command::new(programs.join("debian"));
+    build.arg("--programs").arg(programs).arg("--out").arg(&out);
+    // Programs with symbols are large.
+    let built = succeed(build.env("DPKG_DEB_COMPRESSOR_TYPE", "none"));
+    assert_eq!(built.lines().count(), 2, "{built}");
+    for package in built.lines() {
+        let _ = succeed(Command::new(&dpkg).arg("--extract").arg(package).arg(&root));
+    }
+    let network = Namespace::make("packages");
+    let socket = UnixDatagram::bind(folder.path().join("notify")).expect("binding a socket succeeds");
+    socket.set_read_timeout(Some(LIMIT)).expect("setting a time limit succeeds");
+    for name in ["callboard", "callboard-sidecar"] {
+        for file in [format!("man/man1/{name}.1.gz"), format!("zsh/vendor-completions/_{name}")] {
+            assert!(root.join("usr/share").join(&file).is_file(), "{file}");
+        }
+        let mut process = start(name, &root, &network, &folder.path().join("notify"));
+        let told = |text: &str| {
+            let mut message = [0; 256];
+            let length = socket.recv(&mut message).unwrap_or_else(|error| panic!("{name}, {text}: {error}"));
+            String::from_utf8_lossy(&message[..length]).contains(text)
+        };
+        while !told("READY=1") {}
+        process.terminate();
+        while !told("STOPPING=1") {}
+        assert!(process.wait(LIMIT).success(), "{}", process.stderr());
+    }
+}
+
+/// Starts the program of a unit as systemd does, with the files of an unpacked package.
+fn start(name: &str, root: &Path, network: &Namespace, notify: &Path) -> Process {
+    let here = |text: &str| {
+        let prefix = |folder: &str| format!("{}{folder}", root.display());
+        text.replace("/usr/bin/", &prefix("/usr/bin/")).replace("/etc/", &prefix("/etc/"))
+    };
+    let path = root.join(format!("lib/systemd/system/{name}.service"));
+    let unit = here(&fs::read_to_string(&path).expect("the package has a unit"));
+    fs::write(&path, &unit).expect("writing succeeds");
+    let analyze = needs::program("systemd-analyze");
+    let said = succeed(Command::new(analyze).arg("verify").arg(&path));
+    assert!(!said.contains(&format!("{name}.service")), "{said}");
+    let settings = root.join("etc/callboard/control/callboard.hcl");
+    let text = fs::read_to_string(&settings).expect("the package has a configuration");
+    let data = root.join("data").display().to_string();
+    fs::write(&settings, text.replace("/var/lib/callboard", &data)).expect("writing succeeds");
+    let command = unit.lines().find_map(|line| line.strip_prefix("ExecStart=")).expect("a command");
+    let mut words = command.split_whitespace();
+    let program = words.next().expect("a program");
+    Process::start(network.inside(Path::new(program)).args(words).env("NOTIFY_SOCKET", notify))
+}

@@ -1,0 +1,22 @@
+//! Tests of one control node through its ports.
+//!
+//! | Module | Subject |
+//! | --- | --- |
+//! | `api` | guarantees of the HTTP API and of DNS |
+//! | `wire`, `conformance` | exchanges recorded from Consul; the conformance pages |
+//! | `acl` | the permissions that each endpoint requires |
+//! | `malformed` | invalid requests and files |
+//! | `operation`, `configuration` | signals, metrics, configuration files, reloading |
+//! | `tls`, `private` | HTTPS; files, settings and requests that other users must not reach |
+//! | `mesh` | proxies, their certificates, intentions |
+
+mod acl;
+mod api;
+mod configuration;
+mod conformance;
+mod malformed;
+mod mesh;
+mod operation;
+mod private;
+mod tls;
+mod wire;

@@ -1,0 +1,92 @@
+//! The intended differences from the recording of a node with access control, each with the section of the API contract
+//! that requires it.
+
+use crate::wire::differences::{self, Difference};
+
+/// The differences from the recording with access control.
+pub(crate) fn all() -> Vec<Difference> {
+    differences::of(TABLE)
+}
+
+const TABLE: &[(&str, &str, &str)] = &[
+    ("*", "=header x-consul-effective-consistency", "2.4: reads have the same headers"),
+    ("GET /v1/acl/token", "=header x-consul-index", "2.2: permissions are checked before the read"),
+    ("GET /v1/catalog/", "=header x-consul-index", "2.2: unknown tokens are refused before the read"),
+    ("GET /v1/acl/token", "=header x-consul-knownleader", "2.2: permissions are checked before the read"),
+    ("GET /v1/catalog/", "=header x-consul-knownleader", "2.2: unknown tokens are refused before the read"),
+    ("GET /v1/acl/token", "=header x-consul-lastcontact", "2.2: permissions are checked before the read"),
+    ("GET /v1/catalog/", "=header x-consul-lastcontact", "2.2: unknown tokens are refused before the read"),
+    ("GET /v1/acl/token", "=header x-consul-query-backend", "2.2: permissions are checked before the read"),
+    ("GET /v1/catalog/", "=header x-consul-query-backend", "2.2: unknown tokens are refused before the read"),
+    ("GET /v1/acl/tokens", "=text", "2.2: the text names the token and the missing permission"),
+    ("PUT /v1/kv/a/1", "=text", "2.2: the text names the token and the missing permission"),
+    ("GET /v1/kv/a/1", "=text", "2.2: the text names the token and the missing permission"),
+    ("GET /v1/kv/b", "=text", "2.2: the text names the token and the missing permission"),
+    ("PUT /v1/agent/service/register", "=text", "2.2: the text names the token and the missing permission"),
+    ("GET /v1/agent/self", "=text", "2.2: the text names the token and the missing permission"),
+    ("PUT /v1/session/create", "=text", "2.2: the text names the token and the missing permission"),
+    ("PUT /v1/event/fire/x", "=text", "2.2: the text names the token and the missing permission"),
+    ("PUT /v1/catalog/register", "=text", "2.2: the text names the token and the missing permission"),
+    ("PUT /v1/agent/check/register", "=text", "2.2: the text names the token and the missing permission"),
+    ("GET /v1/operator/raft/configuration", "=text", "2.2: the text names the token and the missing permission"),
+    ("GET /v1/snapshot", "=text", "2.2: the text names the token and the missing permission"),
+    ("POST /v1/query", "=text", "2.2: the text names the token and the missing permission"),
+    ("PUT /v1/txn", "What", "2.2: the text names the token and the missing permission"),
+    ("PUT /v1/event/fire/x", "=status", "2.2: ACL not found is 403"),
+    ("POST /v1/acl/logout", "=text", "18.3: only tokens of a login can log out; the text after the colon is free"),
+    ("PUT /v1/acl/bootstrap", "=text", "18.3: the reset index is the node's own"),
+    ("PUT /v1/acl/policy", "=text", "18.3: the text after the colon names the accepted values"),
+    ("PUT /v1/acl/policy", "=status", "18.4: invalid rules are refused"),
+    ("PUT /v1/acl/policy", "=json", "18.4: invalid rules are refused"),
+    ("PUT /v1/acl/policy", "=header content-type", "18.4: invalid rules are refused"),
+    ("PUT /v1/acl/token", "=text", "18.3: ids are UUIDs; the text is free"),
+    ("DELETE /v1/acl/policy/x", "=text", "18.3: ids are UUIDs; the text is free"),
+    ("GET /v1/acl/token", "Description", "18.1: Description is Initial Management Token"),
+    ("GET /v1/acl/tokens", "Legacy", "18.2: list entries have Legacy"),
+    ("GET /v1/acl/policies", "Description", "18.1: descriptions of built-in policies are free"),
+    ("GET /v1/acl/policies", "Name", "18.1: later versions have builtin/global-read-only"),
+    ("GET /v1/acl/policy/name", "=status", "18.3: an unknown policy is 404 in later versions"),
+    ("GET /v1/acl/policy/name", "=text", "18.3: the text ends with the same words"),
+    ("GET /v1/acl/replication", "LastErrorMessage", "18.3: field of later versions"),
+    ("*", "=header x-consul-results-filtered-by-acls", "2.4: on reads with rows left out"),
+    ("GET /v1/agent/members", "[].Port", "5.10: the node's own id, ports and version"),
+    ("GET /v1/agent/members", "Tags.build", "5.10: the node's own id, ports and version"),
+    ("GET /v1/agent/members", "Tags.cluster", "addition: the tags cluster and release"),
+    ("GET /v1/agent/members", "Tags.release", "addition: the tags cluster and release"),
+    ("GET /v1/agent/members", "Tags.grpc_port", "5.10: the node's own id, ports and version"),
+    ("GET /v1/agent/members", "Tags.grpc_tls_port", "5.10: the node's own id, ports and version"),
+    ("GET /v1/agent/members", "Tags.id", "5.10: the node's own id, ports and version"),
+    ("GET /v1/agent/members", "Tags.port", "5.10: the node's own id, ports and version"),
+    ("GET /v1/agent/members", "Tags.wan_join_port", "5.10: the node's own id, ports and version"),
+    ("GET /v1/catalog/nodes", "Meta", "1: the node's Meta has consul-version"),
+    ("GET /v1/catalog/nodes", "TaggedAddresses", "1: the node registers with its addresses"),
+    ("GET /v1/health/service/consul", "Node.Meta", "1: the node's Meta has consul-version"),
+    ("GET /v1/health/service/consul", "Node.TaggedAddresses", "1: the node registers with its addresses"),
+    (
+        "GET /v1/health/service/consul",
+        "Meta.non_voter",
+        "1: Meta has raft, serf and version information, without fixed keys",
+    ),
+    (
+        "GET /v1/health/service/consul",
+        "Meta.read_replica",
+        "1: Meta has raft, serf and version information, without fixed keys",
+    ),
+    (
+        "GET /v1/health/service/consul",
+        "Meta.serf_protocol_max",
+        "1: Meta has raft, serf and version information, without fixed keys",
+    ),
+    (
+        "GET /v1/health/service/consul",
+        "Meta.serf_protocol_min",
+        "1: Meta has raft, serf and version information, without fixed keys",
+    ),
+    (
+        "GET /v1/health/service/consul",
+        "Meta.version",
+        "1: Meta has raft, serf and version information, without fixed keys",
+    ),
+    ("GET /v1/health/service/consul", "PeerName", "5.2: PeerName is an empty string"),
+    ("GET /v1/health/service/consul", "Service.Port", "1: the service consul has the server's port"),
+];

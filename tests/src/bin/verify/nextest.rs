@@ -1,0 +1,132 @@
+//! Runs tests with cargo-nextest, which compiles first and then schedules them as `.config/nextest.toml` says.
+//!
+//! A test that ends with an unmet need is reported as ignored, with the reason. No test is retried.
+
+use std::collections::BTreeMap;
+use std::process::Command;
+
+use callboard_tests::binaries::BIN_DIR_VARIABLE;
+use callboard_tests::cargo::{cargo, cargo_by};
+use callboard_tests::needs::{self, MISSING, UNAVAILABLE};
+use serde_json::Value;
+
+use crate::install;
+use crate::step::{self, Outcome, Stop};
+
+/// The tests that only `cargo verify long` runs.
+pub(crate) const LONG: &str = "(package(callboard-tests) and test(/^upgrade::|::long_/))";
+
+/// Nextest's exit code when all tests ran and some failed.
+const TESTS_FAILED: i32 = 100;
+
+/// How the binaries and tests are built.
+#[derive(Clone, Copy)]
+pub(crate) enum Build {
+    Debug,
+    Release,
+}
+
+/// Builds the binaries, and returns a command that runs the tests of a filter expression.
+pub(crate) fn command(build: Build, filter: &str) -> Result<Command, Stop> {
+    let (profile, directory) = match build {
+        Build::Debug => ("dev", "debug"),
+        Build::Release => ("release", "release"),
+    };
+    // The test target gives the dependencies the features of `cargo test`.
+    step::run(&mut cargo(&["build", "--quiet", "--workspace", "--bins", "--test", "tidy", "--profile", profile]))?;
+    let mut command = cargo_by(&install::cargo_nextest()?);
+    command.args(["nextest", "run", "--workspace", "--cargo-quiet", "--cargo-profile", profile, "--filterset", filter]);
+    command
+        .args(["--message-format", "libtest-json", "--color", "never"])
+        .env("NEXTEST_EXPERIMENTAL_LIBTEST_JSON", "1");
+    let own = std::env::current_exe().expect("the path of this binary is known");
+    command.env(BIN_DIR_VARIABLE, own.ancestors().nth(2).expect("the binary is in a target directory").join(directory));
+    Ok(command)
+}
+
+/// Runs such a command, and prints the figures of the tests and how many passed.
+pub(crate) fn run(command: &mut Command) -> Outcome {
+    let output = step::output(command)?;
+    let log = String::from_utf8_lossy(&output.stderr);
+    let tally = Tally::of(&String::from_utf8_lossy(&output.stdout), needs::strict());
+    log.lines().map(str::trim).filter(|line| line.starts_with("figure:")).for_each(|line| println!("   {line}"));
+    for (reason, names) in &tally.ignored {
+        println!("   ignored, needs {reason}:");
+        names.iter().for_each(|name| println!("      {name}"));
+    }
+    let ignored: usize = tally.ignored.values().map(Vec::len).sum();
+    println!("   {} passed, {} failed, {ignored} ignored", tally.passed, tally.failed.len());
+    if !tally.failed.is_empty() {
+        return Err(Stop::Failed(tally.failed.join("\n")));
+    }
+    let is_explained = output.status.success() || (output.status.code() == Some(TESTS_FAILED) && ignored > 0);
+    if !is_explained {
+        return Err(Stop::Failed(format!("{command:?} ended with {}\n{log}", output.status)));
+    }
+    if tally.passed == 0 { Err(Stop::Skipped("no test can run on this machine".to_owned())) } else { Ok(()) }
+}
+
+/// The results of a run.
+#[derive(Default)]
+struct Tally {
+    passed: usize,
+    /// The name and output of each failed test.
+    failed: Vec<String>,
+    /// The names of the tests that cannot run, by their unmet need.
+    ignored: BTreeMap<String, Vec<String>>,
+}
+
+impl Tally {
+    /// Reads nextest's events, one JSON object a line. With `is_strict`, a need that could be installed is a failure.
+    fn of(events: &str, is_strict: bool) -> Tally {
+        let mut tally = Tally::default();
+        for line in events.lines() {
+            let Ok(event) = serde_json::from_str::<Value>(line) else {
+                tally.failed.push(format!("unreadable result: {line}"));
+                continue;
+            };
+            let text = |field: &str| event[field].as_str().unwrap_or_default();
+            let unmet = text("stdout").lines().find_map(|line| {
+                line.strip_prefix(UNAVAILABLE).or_else(|| line.strip_prefix(MISSING).filter(|_| !is_strict))
+            });
+            match (text("type"), text("event"), unmet) {
+                ("test", "ok", _) => tally.passed += 1,
+                ("test", "failed", Some(need)) => {
+                    tally.ignored.entry(need.to_owned()).or_default().push(text("name").to_owned())
+                }
+                ("test", "failed", None) => {
+                    tally.failed.push(format!("FAILED {} {}\n{}", text("name"), text("reason"), text("stdout")))
+                }
+                _ => {}
+            }
+        }
+        tally
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn an_unmet_need_is_never_a_pass() {
+        let event = |event: &str, message: &str| {
+            json!({"type": "test", "event": event, "name": "a", "stdout": format!("panicked:\n{message}\n")})
+                .to_string()
+        };
+        let events = [
+            event("started", ""),
+            event("ok", ""),
+            event("failed", "1 != 2"),
+            event("failed", &format!("{MISSING}root")),
+            event("failed", &format!("{UNAVAILABLE}go")),
+        ];
+        for (is_strict, failed, ignored) in [(false, 1, &["go", "root"][..]), (true, 2, &["go"])] {
+            let tally = Tally::of(&events.join("\n"), is_strict);
+            assert_eq!((tally.passed, tally.failed.len()), (1, failed));
+            assert!(tally.ignored.keys().eq(ignored));
+        }
+    }
+}

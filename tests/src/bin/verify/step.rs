@@ -1,0 +1,56 @@
+//! A step, its outcome, and how it runs a command.
+
+use std::process::{Command, Output, Stdio};
+
+use callboard_tests::needs;
+
+/// A step.
+pub(crate) struct Step {
+    /// The name on the command line.
+    pub(crate) name: &'static str,
+    /// What the step checks.
+    pub(crate) about: &'static str,
+    pub(crate) run: fn() -> Outcome,
+}
+
+impl Step {
+    pub(crate) const fn new(name: &'static str, about: &'static str, run: fn() -> Outcome) -> Step {
+        Step { name, about, run }
+    }
+}
+
+/// The result of a step.
+pub(crate) type Outcome = Result<(), Stop>;
+
+/// Why a step did not pass.
+pub(crate) enum Stop {
+    /// The step cannot run on this machine, with the reason.
+    Skipped(String),
+    /// The step failed, with the output of its command.
+    Failed(String),
+}
+
+impl From<String> for Stop {
+    fn from(output: String) -> Stop {
+        Stop::Failed(output)
+    }
+}
+
+/// Stops a step whose tool is missing. That is a failure in continuous integration.
+pub(crate) fn missing(problem: String) -> Stop {
+    if needs::strict() { Stop::Failed(problem) } else { Stop::Skipped(problem) }
+}
+
+/// Runs a command, and returns its output as the error if it fails.
+pub(crate) fn run(command: &mut Command) -> Result<(), String> {
+    let Output { status, stdout, stderr } = output(command)?;
+    if status.success() {
+        return Ok(());
+    }
+    Err(format!("{command:?} ended with {status}\n{}", String::from_utf8_lossy(&[stdout, stderr].concat())))
+}
+
+/// Runs a command, whatever its exit status.
+pub(crate) fn output(command: &mut Command) -> Result<Output, String> {
+    command.stdin(Stdio::null()).output().map_err(|error| format!("starting {command:?} failed: {error}"))
+}
