@@ -10,7 +10,7 @@ use callboard_consensus::{Leadership, Peer, Role, Status};
 use callboard_proto::NodeName;
 use callboard_proto::api::query::Consistency;
 use callboard_proto::text::Text;
-use callboard_registry::{Command, Outcome, PIECE_MAX, Piece, Registry, RestoreCommand};
+use callboard_registry::{ADDRESS_COMMANDS, Command, Outcome, PIECE_MAX, Piece, Registry, RestoreCommand};
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
@@ -99,6 +99,8 @@ impl Cluster {
     }
 
     async fn propose_with(&self, token: Option<Secret>, command: Command) -> Result<Outcome, Error> {
+        let command =
+            if command.may_move_address() && self.keeps_addresses() { command.keeping_addresses() } else { command };
         let (answer, outcome) = oneshot::channel();
         let begun = Instant::now();
         self.proposals.send(Proposal { command, token, answer }).await.map_err(|_| Error::Stopping)?;
@@ -110,6 +112,20 @@ impl Cluster {
             Outcome::Refused(refusal) => Err(Error::Refused(refusal)),
             outcome => Ok(outcome),
         }
+    }
+
+    /// Whether this node may write [`Command::KeepAddresses`]. A client agent, or a server that has not joined yet, does
+    /// not know which nodes receive the log; the leader converts their commands.
+    pub(crate) fn keeps_addresses(&self) -> bool {
+        let has_joined = !self.status.borrow().voters.is_empty();
+        !self.is_agent() && has_joined && self.all_read_now(ADDRESS_COMMANDS)
+    }
+
+    /// Whether every node that receives the log has stated that it reads the commands with this number.
+    pub(crate) fn all_read_now(&self, commands: u32) -> bool {
+        let reads = |peer: &Peer| self.gossip.statement(peer.id).map_or(0, |statement| statement.reads) >= commands;
+        let status = self.status();
+        status.voters.iter().chain(&status.learners).all(reads)
     }
 
     /// How long writes that this node proposed as leader took.

@@ -33,13 +33,25 @@ pub(crate) fn encode(batch: &[Command]) -> postcard::Result<Vec<u8>> {
 
 /// Decodes a batch of commands. The result depends on the bytes and the release only.
 pub(crate) fn decode(entry: &[u8]) -> Result<Vec<Command>, Unreadable> {
+    decode_with_suffix(entry).map(|(batch, _)| batch)
+}
+
+/// Whether the entry begins with the name of the release that it needs.
+pub(crate) fn names_release(entry: &[u8]) -> bool {
+    entry.starts_with(NEWER)
+}
+
+/// Decodes a batch, and returns the bytes after it, by which the proposing node recognizes the entry.
+pub(crate) fn decode_with_suffix(entry: &[u8]) -> Result<(Vec<Command>, &[u8]), Unreadable> {
     let entry = known_entry(entry, NEWER);
     if let Some((length, rest)) = entry.strip_prefix(NEWER).and_then(<[u8]>::split_first) {
         let release = rest.get(..usize::from(*length)).unwrap_or(rest);
         return Err(Unreadable::NeedsRelease(String::from_utf8_lossy(release).into_owned()));
     }
     match entry.split_first() {
-        Some((&FORMAT, batch)) => postcard::from_bytes(batch).map_err(|error| Unreadable::Malformed(error.to_string())),
+        Some((&FORMAT, batch)) => {
+            postcard::take_from_bytes(batch).map_err(|error| Unreadable::Malformed(error.to_string()))
+        }
         Some((format, _)) => Err(Unreadable::Malformed(format!("format {format} is unknown, expected {FORMAT}"))),
         None => Err(Unreadable::Malformed("it is empty".to_owned())),
     }

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use callboard_consensus::machine::CheckpointWriter;
 use callboard_consensus::{Committed, Machine, long_work};
-use callboard_registry::{ChangedTopics, Command, Outcome, Refusal, Registry};
+use callboard_registry::{ChangedTopics, Command, MeshWrite, Outcome, Refusal, Registry};
 use tracing::error;
 
 use crate::lock_delay::LockDelays;
@@ -50,7 +50,8 @@ pub(crate) fn decode_outcomes(answer: &[u8]) -> postcard::Result<Vec<Outcome>> {
 
 /// The commands of a committed entry; none if its bytes are no entry.
 fn read(entry: &Committed<'_>, own: &WriteOutcomes) -> Result<Vec<Command>> {
-    if let Some(batch) = own.take_commands(entry.data) {
+    // An entry that names a release may differ from what this node proposed: the leader converts mesh writes.
+    if let Some(batch) = own.take_commands(entry.data).filter(|_| !log_entry::names_release(entry.data)) {
         debug_assert!(
             log_entry::decode(entry.data).is_ok_and(|decoded| decoded == batch),
             "other nodes apply the same"
@@ -70,8 +71,11 @@ fn read(entry: &Committed<'_>, own: &WriteOutcomes) -> Result<Vec<Command>> {
 
 /// Whether a command may touch the whole state, so that heartbeats must not wait for it.
 fn may_take_long(command: &Command) -> bool {
-    use Command::{DeregisterNode, KvDeletePrefix, Restore, Txn};
-    matches!(command, DeregisterNode { .. } | KvDeletePrefix { .. } | Restore(_) | Txn(_))
+    use Command::{DeregisterNode, KeepAddresses, KvDeletePrefix, Restore, Txn};
+    matches!(
+        command,
+        DeregisterNode { .. } | KvDeletePrefix { .. } | Restore(_) | Txn(_) | KeepAddresses(MeshWrite::Txn(_))
+    )
 }
 
 /// Applies entries in order and returns their encoded outcomes. An entry whose application panics is refused as a whole:

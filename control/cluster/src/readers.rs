@@ -12,13 +12,8 @@ impl Cluster {
     /// Whether every node that receives the log reads the commands with this number; see
     /// [`NEWEST_COMMANDS`](callboard_registry::NEWEST_COMMANDS). The statement of a new member may follow within `patience`.
     pub async fn all_read(&self, commands: u32, patience: Duration) -> bool {
-        let reads = |id| self.gossip().statement(id).map_or(0, |statement| statement.reads) >= commands;
         let waited = tokio::time::timeout(patience, async {
-            loop {
-                let status = self.status();
-                if status.voters.iter().chain(&status.learners).all(|peer| reads(peer.id)) {
-                    return;
-                }
+            while !self.all_read_now(commands) {
                 tokio::time::sleep(LOOK).await;
             }
         });

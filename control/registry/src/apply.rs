@@ -1,6 +1,6 @@
 //! Applies commands.
 
-use crate::command::{Command, Outcome};
+use crate::command::{Command, MeshWrite, Outcome};
 use crate::state::{Change, Registry};
 use crate::topic::ChangedTopics;
 
@@ -33,6 +33,16 @@ impl Registry {
             Command::Txn(ops) => self.apply_txn(ops, &mut change),
             Command::Autopilot(command) => self.apply_autopilot(command, &mut change),
             Command::Decide(command) => self.decide(command, &mut change),
+            Command::KeepAddresses(write) => {
+                self.mesh.defer_releases();
+                let outcome = match write {
+                    MeshWrite::Register(registration) => self.register(*registration, &mut change),
+                    MeshWrite::Txn(ops) => self.apply_txn(ops, &mut change),
+                    MeshWrite::Decide(command) => self.decide(*command, &mut change),
+                };
+                self.mesh.release_deferred();
+                outcome
+            }
         };
         if change.changed {
             self.index = change.at;

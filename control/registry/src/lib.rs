@@ -38,11 +38,11 @@ mod tests;
 
 pub use checkpoint::CheckpointError;
 pub use command::{
-    AclCommand, AclRefusal, AutopilotCommand, AutopilotSettings, COORDINATES_MAX, CaRoot, CaSettings, Command,
-    CommercialSettings, ConnectCommand, DECISION_COMMANDS, DecisionCommand, DecisionVerb, Hidden, KvCondition, KvVerb,
-    Missing, NEWEST_COMMANDS, NewTokens, NodeCoordinate, NodeUpdate, Outcome, PIECE_MAX, Piece, Prune, QueryBody,
-    QueryCommand, RESTORE_MAX, ROOTS_MAX, Refusal, Registration, RestoreCommand, RowVerb, SECRET_COMMANDS, TxnFault,
-    TxnOp, TxnOutcome, TxnRow, Write, entry_beginning, known_entry,
+    ADDRESS_COMMANDS, AclCommand, AclRefusal, AutopilotCommand, AutopilotSettings, COORDINATES_MAX, CaRoot, CaSettings,
+    Command, CommercialSettings, ConnectCommand, DECISION_COMMANDS, DecisionCommand, DecisionVerb, Hidden, KvCondition,
+    KvVerb, MeshWrite, Missing, NEWEST_COMMANDS, NewTokens, NodeCoordinate, NodeUpdate, Outcome, PIECE_MAX, Piece,
+    Prune, QueryBody, QueryCommand, RESTORE_MAX, ROOTS_MAX, Refusal, Registration, RestoreCommand, RowVerb,
+    SECRET_COMMANDS, TxnFault, TxnOp, TxnOutcome, TxnRow, Write, entry_beginning, known_entry,
 };
 pub use config_entry::CHAIN_KINDS;
 pub use excerpt::Excerpt;

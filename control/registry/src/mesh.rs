@@ -1,8 +1,10 @@
 //! Mesh instances of services, and the virtual address of each such service.
 //!
 //! The members are derived from the rows of instances. A service gets the lowest free address of 240.0.0.0/4, which is
-//! reserved (RFC 1112, section 4), and keeps it while one of its mesh instances stays as it is. A command that
-//! changes or replaces the only one gives it the lowest free address again; stored logs and older members rely on that.
+//! reserved (RFC 1112, section 4), and keeps it while it has mesh instances.
+//!
+//! That holds for writes in `Command::KeepAddresses`. A plain command that replaces the only mesh instance assigns the
+//! lowest free address again, because stored logs and members of release 0.3.0 must reach the same state.
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -55,10 +57,10 @@ impl Registry {
         }
         let members = |row: &MeshMembers| row.members.len();
         if self.mesh.services.values().map(members).sum::<usize>() != speaking {
-            return Err("the mesh has members that are not".to_owned());
+            return Err("the mesh has members that are not mesh instances".to_owned());
         }
         if self.mesh.services.values().any(|row| row.members.is_empty()) {
-            return Err("a service nobody speaks for has a virtual address".to_owned());
+            return Err("a service without mesh instances has a virtual address".to_owned());
         }
         let used = self.mesh.services.values().map(|row| row.number).collect();
         IdAllocator::with_used(used).map(drop).ok_or_else(|| "two services have one virtual address".to_owned())

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use callboard_consensus::{Raft, Rpc};
+use callboard_registry::Command;
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt as _, Either, Full, LengthLimitError, Limited};
 use hyper::body::Incoming;
@@ -219,13 +220,19 @@ fn malformed(reason: String) -> (StatusCode, String) {
 /// Writes a log entry, if this node leads, and in the given term if there is one.
 async fn write(cluster: &Cluster, agent: Option<Agent>, entry: Bytes, term: Option<u64>) -> Answer {
     // Bytes that this node cannot apply would have no effect, or would stop it.
-    let batch = log_entry::decode(&entry).map_err(|error| malformed(error.to_string()))?;
+    let (batch, suffix) = log_entry::decode_with_suffix(&entry).map_err(|error| malformed(error.to_string()))?;
     if let Some(Err(error)) = agent.map(|agent| cluster.permit(&agent, &batch)) {
         return Ok(encode(&Err::<CommittedWrite, _>(error)));
     }
+    let entry = if batch.iter().any(Command::may_move_address) && cluster.keeps_addresses() {
+        let batch: Vec<Command> = batch.into_iter().map(Command::keeping_addresses).collect();
+        [&log_entry::encode(&batch).expect("commands are plain data and always encode"), suffix].concat()
+    } else {
+        entry.to_vec()
+    };
     let written = match cluster.forwarder.leader() {
         Leader::Local(now) if term.is_none_or(|term| term == now) => {
-            cluster.forwarder.propose(entry.to_vec(), now).await.map_err(|error| RequestError::from(&error))
+            cluster.forwarder.propose(entry, now).await.map_err(|error| RequestError::from(&error))
         }
         _ => Err(RequestError::Retry("this node is not the leader".to_owned())),
     };

@@ -9,6 +9,7 @@ mod connect;
 mod coordinate;
 mod decision;
 mod kv;
+mod mesh;
 mod outcome;
 mod query;
 mod registration;
@@ -24,10 +25,13 @@ pub use connect::{CaRoot, CaSettings, ConnectCommand, Hidden, ROOTS_MAX};
 pub use coordinate::{COORDINATES_MAX, NodeCoordinate};
 pub use decision::{DecisionCommand, DecisionVerb};
 pub use kv::KvCondition;
+pub use mesh::MeshWrite;
 pub use outcome::{Outcome, Refusal};
 pub use query::{QueryBody, QueryCommand};
 pub use registration::{Missing, NodeUpdate, Prune, Registration};
-pub use release::{DECISION_COMMANDS, NEWEST_COMMANDS, SECRET_COMMANDS, entry_beginning, known_entry};
+pub use release::{
+    ADDRESS_COMMANDS, DECISION_COMMANDS, NEWEST_COMMANDS, SECRET_COMMANDS, entry_beginning, known_entry,
+};
 pub use restore::{PIECE_MAX, Piece, RESTORE_MAX, RestoreCommand};
 pub use txn::{KvVerb, RowVerb, TxnFault, TxnOp, TxnOutcome, TxnRow};
 pub use write::Command;

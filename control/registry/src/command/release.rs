@@ -11,11 +11,13 @@ use super::{AclCommand, Command};
 pub const SECRET_COMMANDS: u32 = 1;
 /// The number of [`Command::Decide`].
 pub const DECISION_COMMANDS: u32 = 2;
+/// The number of [`Command::KeepAddresses`].
+pub const ADDRESS_COMMANDS: u32 = 3;
 /// The number of the newest commands that this release reads.
-pub const NEWEST_COMMANDS: u32 = DECISION_COMMANDS;
+pub const NEWEST_COMMANDS: u32 = ADDRESS_COMMANDS;
 /// The releases that added the commands, in the order of their numbers. Each number needs a name of its own: a member skips
-/// an entry that it cannot read if it knows the name.
-const RELEASES: [&[u8]; NEWEST_COMMANDS as usize] = [b"\x050.4.0", b"\x050.5.0"];
+/// an entry that it cannot read if it knows the name. Release 0.3.1 reads all three; stored logs fix the first two names.
+const RELEASES: [&[u8]; NEWEST_COMMANDS as usize] = [b"\x050.4.0", b"\x050.5.0", b"\x050.3.1"];
 
 /// The first bytes of an entry: its format, after the mark and the release's name if not every release can read it.
 #[must_use]
@@ -38,6 +40,7 @@ fn number(command: &Command) -> Option<u32> {
     match command {
         Command::Acl(AclCommand::WithSecrets { .. }) => Some(SECRET_COMMANDS),
         Command::Decide(_) => Some(DECISION_COMMANDS),
+        Command::KeepAddresses(_) => Some(ADDRESS_COMMANDS),
         _ => None,
     }
 }
@@ -46,7 +49,7 @@ fn number(command: &Command) -> Option<u32> {
 mod tests {
     use callboard_proto::{InstanceId, NodeName};
 
-    use super::super::{DecisionCommand, DecisionVerb};
+    use super::super::{DecisionCommand, DecisionVerb, MeshWrite};
     use super::*;
     use crate::tests::acl_rows::{hash, seed};
 
@@ -63,6 +66,9 @@ mod tests {
         let decision = Command::Decide(DecisionCommand { node, instance, verb });
         let beginning = entry_beginning(&[decision, readable()], mark, format);
         assert_eq!(beginning, b"mark\0\x050.5.0\x03");
+        assert_eq!(known_entry(&beginning, mark), [format]);
+        let beginning = entry_beginning(&[Command::KeepAddresses(MeshWrite::Txn(Vec::new()))], mark, format);
+        assert_eq!(beginning, b"mark\0\x050.3.1\x03");
         assert_eq!(known_entry(&beginning, mark), [format]);
         let later = b"mark\0\x059.1.0\x03";
         assert_eq!(known_entry(later, mark), later);

@@ -5,19 +5,20 @@ use std::sync::Arc;
 use callboard_proto::config_entry::EntryKind;
 use callboard_proto::session::SessionRow;
 use callboard_proto::text::Text;
-use callboard_proto::{CheckId, CheckStatus, Index, InstanceId, NodeName};
+use callboard_proto::{CheckId, CheckStatus, Index, Instance, InstanceId, NodeName};
 use serde::{Deserialize, Serialize};
 
 use super::acl::AclCommand;
 use super::autopilot::AutopilotCommand;
 use super::connect::ConnectCommand;
 use super::coordinate::NodeCoordinate;
-use super::decision::DecisionCommand;
+use super::decision::{DecisionCommand, DecisionVerb};
 use super::kv::KvCondition;
+use super::mesh::MeshWrite;
 use super::query::QueryCommand;
 use super::registration::{Missing, Prune, Registration};
 use super::restore::RestoreCommand;
-use super::txn::TxnOp;
+use super::txn::{RowVerb, TxnOp};
 
 /// A command.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -123,4 +124,40 @@ pub enum Command {
     SetCoordinates(Vec<NodeCoordinate>),
     /// Makes or ends a decision of an operator.
     Decide(DecisionCommand),
+    /// Applies a write so that every service with mesh instances both before and after it keeps its virtual address.
+    KeepAddresses(MeshWrite),
+}
+
+impl Command {
+    /// Whether the command can remove the last mesh instance of a service and add one, which assigns its virtual address
+    /// anew.
+    #[must_use]
+    pub fn may_move_address(&self) -> bool {
+        let is_mesh = |instance: &Instance| instance.mesh_service().is_some();
+        match self {
+            Command::Register(registration) => registration.instance.as_ref().is_some_and(is_mesh),
+            Command::Txn(ops) => {
+                ops.iter().any(|op| matches!(op, TxnOp::Instance(_, _, RowVerb::Set(instance, _)) if is_mesh(instance)))
+            }
+            Command::Decide(decision) => {
+                matches!(decision.verb, DecisionVerb::Weigh { .. } | DecisionVerb::ResetWeights)
+            }
+            _ => false,
+        }
+    }
+
+    /// Converts the command to [`Command::KeepAddresses`] if it may move an address. Other commands stay as they are, so
+    /// that earlier releases read them.
+    #[must_use]
+    pub fn keeping_addresses(self) -> Command {
+        if !self.may_move_address() {
+            return self;
+        }
+        Command::KeepAddresses(match self {
+            Command::Register(registration) => MeshWrite::Register(registration),
+            Command::Txn(ops) => MeshWrite::Txn(ops),
+            Command::Decide(decision) => MeshWrite::Decide(Box::new(decision)),
+            other => return other,
+        })
+    }
 }

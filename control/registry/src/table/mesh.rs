@@ -15,6 +15,8 @@ type InstanceKey = (NodeName, InstanceId);
 pub(crate) struct MeshTable {
     pub(crate) services: OrdMap<ServiceName, MeshMembers>,
     pub(crate) free: IdAllocator,
+    /// The services that lost a member since [`Self::defer_releases`]; `None` between commands.
+    deferred: Option<Vec<ServiceName>>,
 }
 
 /// The mesh instances of a service.
@@ -43,9 +45,28 @@ impl MeshTable {
         let Some(service) = instance.mesh_service().map(|service| service.folded()) else { return };
         let Some(speakers) = self.services.get_mut(&service) else { return };
         speakers.members.remove(place);
-        if speakers.members.is_empty() {
-            self.free.release(speakers.number);
-            self.services.remove(&service);
+        match &mut self.deferred {
+            Some(deferred) => deferred.push(service),
+            None => self.release_if_empty(&service),
+        }
+    }
+
+    /// Lets services without members keep their addresses until [`Self::release_deferred`].
+    pub(crate) fn defer_releases(&mut self) {
+        self.deferred = Some(Vec::new());
+    }
+
+    /// Frees the addresses of the services that are still without members.
+    pub(crate) fn release_deferred(&mut self) {
+        for service in self.deferred.take().unwrap_or_default() {
+            self.release_if_empty(&service);
+        }
+    }
+
+    fn release_if_empty(&mut self, service: &ServiceName) {
+        if let Some(row) = self.services.get(service).filter(|row| row.members.is_empty()) {
+            self.free.release(row.number);
+            self.services.remove(service);
         }
     }
 
@@ -64,7 +85,7 @@ impl MeshTable {
         let known = rows.0.into_iter();
         let services =
             known.map(|(service, number)| (service, MeshMembers { members: OrdSet::new(), number })).collect();
-        let mut table = MeshTable { services, free };
+        let mut table = MeshTable { services, free, deferred: None };
         let mut speaking: Vec<_> = instances
             .filter_map(|(place, instance)| Some((instance.mesh_service()?.folded(), place, instance)))
             .collect();

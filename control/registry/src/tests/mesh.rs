@@ -1,9 +1,9 @@
-//! Virtual addresses: a service has one while it has mesh instances, and keeps it while one of them stays as it is.
+//! Virtual addresses: a service has one while it has mesh instances, and keeps it.
 
 use std::net::Ipv4Addr;
-use std::sync::Arc;
 
 use super::*;
+use crate::{DecisionCommand, DecisionVerb, RowVerb, TxnOp};
 
 fn mesh_instance(id: &str, destination: &str) -> Command {
     let instance = Instance {
@@ -47,46 +47,97 @@ fn a_service_gets_the_lowest_free_address_and_keeps_it() {
     assert_eq!(registry.verify(), Ok(()));
 }
 
-/// Stored logs rely on this order.
-#[test]
-fn the_instances_of_a_replaced_node_leave_before_the_new_one_comes() {
-    let on = |name: &str, mut command: Command| {
-        let Command::Register(registration) = &mut command else { unreachable!() };
-        registration.node = Node { name: NodeName::parse(name).unwrap(), id: "same".into(), ..Node::default() };
-        command
-    };
+/// Moves a registration to a node. All such nodes have one id, so a new name replaces the node.
+fn on(name: &str, mut command: Command) -> Command {
+    let Command::Register(registration) = &mut command else { unreachable!() };
+    registration.node = Node { name: NodeName::parse(name).unwrap(), id: "same".into(), ..Node::default() };
+    command
+}
+
+/// `web` has the second address and one mesh instance, `b` on the node `old`. The first address is free.
+fn with_free_lower_address() -> Registry {
     let mut registry = Registry::default();
     for command in [mesh_instance("a", "db"), on("old", mesh_instance("b", "web")), deregister("a")] {
         apply(&mut registry, command);
     }
-    assert_eq!(address(&registry, "web"), Some(Ipv4Addr::new(240, 0, 0, 2)));
-    apply(&mut registry, on("new", mesh_instance("b", "web")));
-    assert_eq!(address(&registry, "web"), Some(Ipv4Addr::new(240, 0, 0, 1)));
+    registry
 }
 
-/// Stored logs rely on this order, too.
+fn set_op(id: &str, destination: &str) -> TxnOp {
+    let Command::Register(registration) = mesh_instance(id, destination) else { unreachable!() };
+    let instance = registration.instance.unwrap();
+    TxnOp::Instance(node_name(0), instance.id.clone(), RowVerb::Set(Box::new(instance), None))
+}
+
+fn delete_op() -> TxnOp {
+    TxnOp::Instance(NodeName::parse("old").unwrap(), InstanceId::parse("b").unwrap(), RowVerb::Delete(None))
+}
+
+/// The ways to replace the only mesh instance of `web` in one command.
+fn replacements() -> [Command; 5] {
+    let (node, instance) = (NodeName::parse("old").unwrap(), InstanceId::parse("b").unwrap());
+    let verb = DecisionVerb::Weigh { passing: 7, warning: None, forget_after: std::time::Duration::ZERO };
+    [
+        on("old", mesh_instance("b", "WEB")),
+        on("new", mesh_instance("b", "web")),
+        Command::Txn(vec![delete_op(), set_op("c", "web")]),
+        Command::Txn(vec![TxnOp::Node(node.clone(), RowVerb::Delete(None)), set_op("c", "web")]),
+        Command::Decide(DecisionCommand { node, instance, verb }),
+    ]
+}
+
 #[test]
-fn a_changed_instance_leaves_before_it_joins_again() {
-    let mut registry = Registry::default();
-    for command in [mesh_instance("a", "db"), mesh_instance("b", "web"), deregister("a"), mesh_instance("b", "web")] {
-        apply(&mut registry, command);
+fn replacing_the_only_mesh_instance_keeps_the_address() {
+    for command in replacements() {
+        let mut registry = with_free_lower_address();
+        let before = registry.index();
+        apply(&mut registry, command.clone().keeping_addresses());
+        assert!(registry.index() > before, "{command:?}");
+        assert_eq!(address(&registry, "web"), Some(Ipv4Addr::new(240, 0, 0, 2)), "{command:?}");
     }
-    assert_eq!(address(&registry, "web"), Some(Ipv4Addr::new(240, 0, 0, 2)), "a repetition changes nothing");
-    apply(&mut registry, mesh_instance("b", "WEB"));
-    assert_eq!(address(&registry, "web"), Some(Ipv4Addr::new(240, 0, 0, 1)));
+}
+
+/// Stored logs and members of release 0.3.0 rely on this.
+#[test]
+fn a_plain_command_assigns_the_lowest_free_address_again() {
+    for command in replacements() {
+        let mut registry = with_free_lower_address();
+        apply(&mut registry, on("old", mesh_instance("b", "web")).keeping_addresses());
+        apply(&mut registry, command.clone());
+        assert_eq!(address(&registry, "web"), Some(Ipv4Addr::new(240, 0, 0, 1)), "{command:?}");
+    }
+}
+
+#[test]
+fn no_other_service_takes_the_address_during_a_transaction() {
+    let mut registry = with_free_lower_address();
+    let ops = vec![delete_op(), set_op("c", "db"), set_op("d", "api"), set_op("e", "web")];
+    apply(&mut registry, Command::Txn(ops).keeping_addresses());
+    assert_eq!(["db", "web", "api"].map(|service| address(&registry, service).unwrap().octets()[3]), [1, 2, 3]);
+    assert_eq!(Registry::commands_in(&bytes(&registry)), 0, "every release reads the state");
+}
+
+#[test]
+fn an_address_is_free_after_the_command_that_removed_its_last_instance() {
+    let mut registry = with_free_lower_address();
+    for command in [on("old", mesh_instance("b", "api")), mesh_instance("c", "db")] {
+        apply(&mut registry, command.keeping_addresses());
+    }
+    assert_eq!((address(&registry, "web"), address(&registry, "db")), (None, Some(Ipv4Addr::new(240, 0, 0, 2))));
 }
 
 proptest! {
     #[test]
-    fn an_address_is_stable_while_a_mesh_instance_stays(history in history()) {
+    fn an_address_is_stable_while_mesh_instances_exist(history in history()) {
         let mut registry = Registry::default();
         for command in history {
+            let replaces = matches!(command, Command::Restore(_));
             let before = registry.clone();
-            apply(&mut registry, command);
-            for service in ["svc0", "svc1", "svc2"].map(|name| ServiceName::parse(name).unwrap()) {
-                let was_there = |row| before.mesh_service(&service).any(|(_, earlier)| Arc::ptr_eq(earlier, row));
-                if registry.mesh_service(&service).any(|(_, row)| was_there(row)) {
-                    prop_assert_eq!(registry.virtual_address(&service), before.virtual_address(&service), "{}", service);
+            apply(&mut registry, command.keeping_addresses());
+            prop_assert_eq!(registry.verify_mesh(), Ok(()));
+            for service in ["svc0", "svc1", "svc2"] {
+                if let (Some(before), Some(now)) = (address(&before, service), address(&registry, service)) {
+                    prop_assert!(replaces || now == before, "{}", service);
                 }
             }
         }
