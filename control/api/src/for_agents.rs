@@ -5,7 +5,7 @@
 
 use callboard_cluster::acl::{AccessRules, Secret};
 use callboard_cluster::{AccessControl, Agent, AgentResponse};
-use callboard_proto::acl::rows::{ANONYMOUS_SECRET, SecretHash};
+use callboard_proto::acl::rows::ANONYMOUS_SECRET;
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::query::Params;
 use callboard_proto::{CheckId, NodeName};
@@ -24,14 +24,6 @@ use crate::{change_stream, dispatch};
 impl AccessControl for Api {
     fn rules(&self) -> AccessRules {
         self.acl.rules()
-    }
-
-    fn own_token(&self) -> Secret {
-        self.acl.own_token()
-    }
-
-    fn own_tokens(&self) -> Vec<SecretHash> {
-        self.acl.own_tokens()
     }
 
     fn permit(&self, agent: &Agent, commands: &[Command]) -> Result<(), String> {

@@ -6,7 +6,6 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use callboard_proto::acl::rows::SecretHash;
 use callboard_registry::{Command, Registry};
 use http::{Request, Response};
 use hyper::body::Incoming;
@@ -37,10 +36,6 @@ pub type StreamHandler =
 pub trait AccessControl: Send + Sync {
     /// The settings that apply on this node.
     fn rules(&self) -> AccessRules;
-    /// The token of this node's own requests.
-    fn own_token(&self) -> Secret;
-    /// The tokens of this node, by their hashes.
-    fn own_tokens(&self) -> Vec<SecretHash>;
     /// Checks that a client agent may write these commands.
     ///
     /// # Errors

@@ -1,7 +1,6 @@
 //! What a client agent has the leader decide: requests of its own clients, and the access control settings.
 
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -9,8 +8,7 @@ use http::{Request, Response};
 use tokio::time::Instant;
 use tracing::debug;
 
-use crate::access_control::{AccessControl, NameLookup, StreamHandler};
-use crate::acl::{AccessRules, Secret};
+use crate::acl::{AccessRules, Secret, TokenUse};
 use crate::error::Error;
 use crate::handle::Cluster;
 use crate::rpc::{Connection, LOG_INDEX, Lane, RpcError, decode, encode};
@@ -23,22 +21,6 @@ const CONNECT_MAX: Duration = Duration::from_secs(2);
 const RULES_MAX: Duration = Duration::from_secs(2);
 
 impl Cluster {
-    /// Sets access control. Called once, before the node serves requests; later calls have no effect.
-    pub fn set_access_control(&self, access: &Arc<dyn AccessControl>) {
-        let _ = self.shared.access_control.set(Arc::downgrade(access));
-    }
-
-    /// Sets what answers questions about names. Called once, before the node serves requests; later calls have no effect.
-    pub fn set_name_lookup(&self, lookup: NameLookup) {
-        let _ = self.shared.name_lookup.set(lookup);
-    }
-
-    /// Sets what answers the gRPC streams of agents' clients. Called once, before the node serves requests; later calls have
-    /// no effect.
-    pub fn set_stream_handler(&self, handler: StreamHandler) {
-        let _ = self.shared.stream_handler.set(handler);
-    }
-
     /// Opens a connection to a server, for requests of clients that do not end.
     ///
     /// # Errors
@@ -55,10 +37,6 @@ impl Cluster {
         Err(Error::NoLeader)
     }
 
-    pub(crate) fn access_control(&self) -> Option<Arc<dyn AccessControl>> {
-        self.shared.access_control.get()?.upgrade()
-    }
-
     /// Whether this node is a client agent, whose writes the leader checks.
     #[must_use]
     pub fn is_agent(&self) -> bool {
@@ -67,7 +45,7 @@ impl Cluster {
 
     /// The token for a write of this node itself; none on servers, which are trusted.
     pub(crate) fn own_token(&self) -> Option<Secret> {
-        self.access_control().filter(|_| self.is_agent()).map(|access| access.own_token())
+        self.is_agent().then(|| self.shared.tokens.effective(TokenUse::Agent))
     }
 
     /// The leader's access control settings; `None` if it runs release 0.3.0, which does not tell them.

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
@@ -15,13 +15,11 @@ use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 
-use crate::access_control::{AccessControl, NameLookup, StreamHandler};
-use crate::acl::Secret;
+use crate::acl::{Secret, SharedTokens};
 use crate::batch::Proposal;
 use crate::error::Error;
 use crate::gossip::{Gossip, MemberInfo, MemberList, TimedBroadcast};
 use crate::leader_forwarding::{Forwarder, Leader};
-use crate::leader_memory::LeaderMemory;
 use crate::lock_delay::LockDelays;
 use crate::log_entry;
 use crate::membership::bootstrap_promise::BootstrapPromise;
@@ -48,10 +46,7 @@ pub struct Cluster {
 /// What all clones of the handle share besides the registry.
 pub(crate) struct Shared {
     pub(crate) local: MemberInfo,
-    pub(crate) leader_memory: OnceLock<Weak<dyn LeaderMemory>>,
-    pub(crate) access_control: OnceLock<Weak<dyn AccessControl>>,
-    pub(crate) name_lookup: OnceLock<NameLookup>,
-    pub(crate) stream_handler: OnceLock<StreamHandler>,
+    pub(crate) tokens: SharedTokens,
     pub(crate) bootstrap_promise: BootstrapPromise,
     /// Whether this node is leaving the cluster.
     pub(crate) leaving: AtomicBool,
@@ -305,12 +300,6 @@ impl Cluster {
     /// The gossip address of this node.
     pub(crate) fn gossip_address(&self) -> SocketAddr {
         self.shared.local.gossip
-    }
-
-    /// Sets the owner of the leader's in-memory state. Called once, before the node serves requests; later calls have no
-    /// effect.
-    pub fn set_leader_memory(&self, memory: &Arc<dyn LeaderMemory>) {
-        let _ = self.shared.leader_memory.set(Arc::downgrade(memory));
     }
 
     /// The user events that gossip receives; `None` after the first call.

@@ -3,14 +3,35 @@
 use callboard_proto::{CheckId, NodeName};
 use serde::{Deserialize, Serialize};
 
-/// The deadlines of this node; the modules that own sessions and checks implement it.
-pub trait LeaderMemory: Send + Sync {
+/// The timers that a request to the leader may use. The caller lends the ones that its request needs.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct LeaderMemory<'a> {
+    pub(crate) sessions: Option<&'a dyn SessionTimers>,
+    pub(crate) checks: Option<&'a dyn CheckTimers>,
+}
+
+impl<'a> LeaderMemory<'a> {
+    pub(crate) fn of_sessions(timers: &'a dyn SessionTimers) -> Self {
+        LeaderMemory { sessions: Some(timers), checks: None }
+    }
+
+    pub(crate) fn of_checks(timers: &'a dyn CheckTimers) -> Self {
+        LeaderMemory { sessions: None, checks: Some(timers) }
+    }
+}
+
+/// The TTL timers of sessions, used while this node leads.
+pub trait SessionTimers: Send + Sync {
     /// Restarts the TTL of a session. Returns whether the session exists.
     fn renew_session(&self, session: &str) -> bool;
+}
+
+/// The TTL timers of checks, used while this node leads.
+pub trait CheckTimers: Send + Sync {
     /// Restarts the TTL of a check, and sets the presence that it depends on.
-    fn heartbeat(&self, node: &NodeName, check: &CheckId, presence: Option<PresenceId>) -> HeartbeatOutcome;
+    fn renew_check(&self, node: &NodeName, check: &CheckId, presence: Option<PresenceId>) -> HeartbeatOutcome;
     /// Records that the connection of a presence has ended.
-    fn presence_lost(&self, presence: PresenceId);
+    fn lose_presence(&self, presence: PresenceId);
     /// Starts the TTLs of registered checks.
     fn checks_registered(&self, node: &NodeName, checks: &[CheckId]);
 }

@@ -10,10 +10,9 @@ use callboard_proto::text::Text;
 use callboard_proto::{CheckId, NodeName};
 use callboard_registry::{Command, KvCondition, Outcome, TxnFault, TxnOp, TxnOutcome};
 
-use crate::access_control::Agent;
 use crate::error::Error;
 use crate::handle::Cluster;
-use crate::leader_memory::{HeartbeatOutcome, LeaderMemory, PresenceId};
+use crate::leader_memory::{CheckTimers, HeartbeatOutcome, LeaderMemory, PresenceId, SessionTimers};
 use crate::rpc::{LeaderRequest, LeaderResponse, LeaderResult, ReadGuarantee, RequestError};
 
 /// How often acquiring a lock is attempted while other clients write the key.
@@ -44,9 +43,9 @@ impl Cluster {
     ///
     /// # Errors
     /// When no leader can be reached.
-    pub async fn renew_session(&self, id: &Text) -> Result<bool, Error> {
+    pub async fn renew_session(&self, timers: &dyn SessionTimers, id: &Text) -> Result<bool, Error> {
         let request = LeaderRequest::RenewSession { id: id.clone() };
-        Ok(self.ask_leader(request).await? == LeaderResult::Confirmed(true))
+        Ok(self.ask_leader_with(LeaderMemory::of_sessions(timers), request).await? == LeaderResult::Confirmed(true))
     }
 
     /// Restarts the TTL of a check, and sets the presence that it depends on.
@@ -55,16 +54,18 @@ impl Cluster {
     /// When no leader can be reached.
     pub async fn heartbeat(
         &self,
+        timers: &dyn CheckTimers,
         node: NodeName,
         id: CheckId,
         presence: Option<PresenceId>,
     ) -> Result<HeartbeatOutcome, Error> {
+        let ask = |request| self.ask_leader_with(LeaderMemory::of_checks(timers), request);
         let plain = LeaderRequest::Heartbeat { node: node.clone(), id: id.clone() };
         let result = match presence {
-            None => self.ask_leader(plain).await,
-            Some(presence) => match self.ask_leader(LeaderRequest::PresentHeartbeat { node, id, presence }).await {
+            None => ask(plain).await,
+            Some(presence) => match ask(LeaderRequest::PresentHeartbeat { node, id, presence }).await {
                 // A leader of an earlier release knows no presences.
-                Err(Error::Forwarded(_)) => self.ask_leader(plain).await,
+                Err(Error::Forwarded(_)) => ask(plain).await,
                 result => result,
             },
         };
@@ -78,24 +79,38 @@ impl Cluster {
     ///
     /// # Errors
     /// When no leader can be reached, or it knows no presences.
-    pub async fn presence_lost(&self, presence: PresenceId) -> Result<(), Error> {
-        self.ask_leader(LeaderRequest::PresenceLost { presence }).await.map(|_| ())
+    pub async fn presence_lost(&self, timers: &dyn CheckTimers, presence: PresenceId) -> Result<(), Error> {
+        self.ask_leader_with(LeaderMemory::of_checks(timers), LeaderRequest::PresenceLost { presence })
+            .await
+            .map(|_| ())
     }
 
     /// Starts the TTLs of checks that were just registered; known ones start again.
     ///
     /// # Errors
     /// When no leader can be reached.
-    pub async fn checks_registered(&self, node: NodeName, ids: Vec<CheckId>) -> Result<(), Error> {
-        self.ask_leader(LeaderRequest::ChecksRegistered { node, ids }).await.map(|_| ())
+    pub async fn checks_registered(
+        &self,
+        timers: &dyn CheckTimers,
+        node: NodeName,
+        ids: Vec<CheckId>,
+    ) -> Result<(), Error> {
+        self.ask_leader_with(LeaderMemory::of_checks(timers), LeaderRequest::ChecksRegistered { node, ids })
+            .await
+            .map(|_| ())
     }
 
     /// Has the leader execute a request, and waits until this node has applied the resulting log entries.
     pub(crate) async fn ask_leader(&self, request: LeaderRequest) -> Result<LeaderResult, Error> {
+        self.ask_leader_with(LeaderMemory::default(), request).await
+    }
+
+    /// As [`Self::ask_leader`], with the timers that the request uses if this node leads.
+    async fn ask_leader_with(&self, memory: LeaderMemory<'_>, request: LeaderRequest) -> Result<LeaderResult, Error> {
         let deadline = self.forwarder.deadline();
         loop {
             if self.is_leader() {
-                match self.execute(request.clone()).await {
+                match self.execute(memory, request.clone()).await {
                     Ok(response) => return Ok(response.result),
                     Err(RequestError::Retry(_)) => {}
                     Err(RequestError::Refused(refusal)) => return Err(Error::Refused(refusal)),
@@ -113,15 +128,20 @@ impl Cluster {
     }
 
     /// Executes a request of this or another node, on the leader.
-    pub(crate) async fn execute(&self, request: LeaderRequest) -> Result<LeaderResponse, RequestError> {
+    pub(crate) async fn execute(
+        &self,
+        memory: LeaderMemory<'_>,
+        request: LeaderRequest,
+    ) -> Result<LeaderResponse, RequestError> {
         if !self.is_leader() {
             return Err(RequestError::Retry("this node is not the leader".to_owned()));
         }
-        let memory = || self.leader_memory().ok_or_else(|| RequestError::Retry("this node is starting".to_owned()));
+        let missing = || RequestError::Failed("this node has no timers for the request".to_owned());
+        let checks = || memory.checks.ok_or_else(missing);
         let mut log_index = 0;
         let result = match request {
             LeaderRequest::RenewSession { id } => {
-                let exists = memory()?.renew_session(&id);
+                let exists = memory.sessions.ok_or_else(missing)?.renew_session(&id);
                 // The holder of a lock relies on the answer. A later leader starts the TTL again, but one that has replaced
                 // this node already would not know of the renewal.
                 if !self.is_sole_leader() {
@@ -130,16 +150,16 @@ impl Cluster {
                 }
                 LeaderResult::Confirmed(exists)
             }
-            LeaderRequest::Heartbeat { node, id } => LeaderResult::Heartbeat(memory()?.heartbeat(&node, &id, None)),
+            LeaderRequest::Heartbeat { node, id } => LeaderResult::Heartbeat(checks()?.renew_check(&node, &id, None)),
             LeaderRequest::PresentHeartbeat { node, id, presence } => {
-                LeaderResult::Heartbeat(memory()?.heartbeat(&node, &id, Some(presence)))
+                LeaderResult::Heartbeat(checks()?.renew_check(&node, &id, Some(presence)))
             }
             LeaderRequest::PresenceLost { presence } => {
-                memory()?.presence_lost(presence);
+                checks()?.lose_presence(presence);
                 LeaderResult::Done
             }
             LeaderRequest::ChecksRegistered { node, ids } => {
-                memory()?.checks_registered(&node, &ids);
+                checks()?.checks_registered(&node, &ids);
                 LeaderResult::Done
             }
             LeaderRequest::Acquire { key, value, flags, session } => {
@@ -183,32 +203,10 @@ impl Cluster {
         }
     }
 
-    /// Checks the permissions of a client agent for a request.
-    pub(crate) fn permit_request(&self, agent: &Agent, request: &LeaderRequest) -> Result<(), RequestError> {
-        match request {
-            LeaderRequest::Acquire { key, value, flags, .. } => {
-                let (key, value, condition) = (key.clone(), value.clone(), KvCondition::Always);
-                self.permit(agent, &[Command::KvSet { key, value, flags: *flags, condition }])
-            }
-            LeaderRequest::Transact { ops } => self.permit(agent, &[Command::Txn(ops.clone())]),
-            _ => Ok(()),
-        }
-    }
-
-    /// Checks the permissions of a client agent for writes.
-    pub(crate) fn permit(&self, agent: &Agent, commands: &[Command]) -> Result<(), RequestError> {
-        let starting = || RequestError::Retry("this node is starting".to_owned());
-        self.access_control().ok_or_else(starting)?.permit(agent, commands).map_err(RequestError::Failed)
-    }
-
     /// The log index up to which a node must apply entries to show everything done so far.
     pub(crate) async fn log_index(&self) -> Result<u64, RequestError> {
         let index = self.forwarder.raft.read_barrier(ReadGuarantee::Lease.into()).await;
         index.map_err(|error| RequestError::OutcomeUnknown(error.to_string()))
-    }
-
-    fn leader_memory(&self) -> Option<Arc<dyn LeaderMemory>> {
-        self.shared.leader_memory.get()?.upgrade()
     }
 
     async fn transact_on_leader(&self, mut ops: Vec<TxnOp>) -> Result<TxnOutcome, Error> {

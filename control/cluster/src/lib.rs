@@ -53,9 +53,9 @@ pub use gossip::{
     Keyring, KeyringOptions, Member, MemberInfo, MemberList, MemberRole, MemberStatus, Statement, TimedBroadcast,
 };
 pub use handle::{Cluster, View};
-pub use leader_memory::{HeartbeatOutcome, LeaderMemory, PresenceId};
+pub use leader_memory::{CheckTimers, HeartbeatOutcome, PresenceId, SessionTimers};
 pub use membership::join::retry_join;
 pub use membership::leave::ForceLeaveError;
 pub use membership::server_info::{Health, ServerHealth, ServerInfo};
 pub use options::{BootstrapMode, ClusterOptions, Network};
-pub use rpc::RpcTls;
+pub use rpc::{RpcHandlers, RpcServer, RpcTls};

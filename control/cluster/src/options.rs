@@ -7,6 +7,7 @@ use std::time::Duration;
 use callboard_proto::NodeName;
 use callboard_registry::AutopilotSettings;
 
+use crate::acl::SharedTokens;
 use crate::gossip::{GossipOptions, GossipSockets, Keyring};
 use crate::rpc::RpcTls;
 use crate::sockets::Listener;
@@ -68,6 +69,8 @@ pub struct ClusterOptions {
     pub raft_multiplier: u32,
     /// The autopilot settings of a new cluster; later the registry contains them.
     pub autopilot: AutopilotSettings,
+    /// The tokens that a client agent sends with its own requests.
+    pub tokens: SharedTokens,
 }
 
 #[cfg(any(test, feature = "testing"))]
@@ -103,6 +106,7 @@ impl ClusterOptions {
             leader_wait,
             raft_multiplier: 1,
             autopilot,
+            tokens: SharedTokens::default(),
         }
     }
 }

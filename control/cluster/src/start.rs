@@ -24,19 +24,20 @@ use crate::membership::{bootstrap, cluster_id, coordinates, join, known_members,
 use crate::observer::{Feed, Stored};
 use crate::options::{BootstrapMode, ClusterOptions};
 use crate::read_barrier::ReadBarriers;
-use crate::rpc::{self, RpcClient};
+use crate::rpc::{RpcClient, RpcServer};
 use crate::timings::Timings;
 use crate::watch::Hub;
 use crate::write_outcomes::WriteOutcomes;
 use crate::{batch, hanging_log, operator_log, outdated, recovery};
 
 impl Cluster {
-    /// Opens the registry and starts to take part in the cluster.
+    /// Opens the registry and starts to take part in the cluster. The caller builds the handlers from the cluster, and
+    /// passes them to [`RpcServer::serve`].
     ///
     /// # Errors
     /// When the data folder is in use, unreadable or unwritable; its content is unchanged.
-    pub async fn start(options: ClusterOptions) -> Result<Cluster, callboard_consensus::Error> {
-        let ClusterOptions { data_dir, consensus, bootstrap, network, leader_wait, raft_multiplier, autopilot } =
+    pub async fn start(options: ClusterOptions) -> Result<(Cluster, RpcServer), callboard_consensus::Error> {
+        let ClusterOptions { data_dir, consensus, bootstrap, network, leader_wait, raft_multiplier, autopilot, tokens } =
             options;
         let (hub, waker) = Hub::new();
         tokio::spawn(waker);
@@ -106,10 +107,7 @@ impl Cluster {
         lock_delays.record_while_leading(status.clone());
         let shared = Arc::new(Shared {
             local,
-            leader_memory: OnceLock::new(),
-            access_control: OnceLock::new(),
-            name_lookup: OnceLock::new(),
-            stream_handler: OnceLock::new(),
+            tokens,
             bootstrap_promise: BootstrapPromise::default(),
             leaving: AtomicBool::new(false),
             stop_reason: OnceLock::new(),
@@ -121,13 +119,6 @@ impl Cluster {
         let read_barriers = ReadBarriers::start(&forwarder);
         let cluster =
             Cluster { forwarder, read_barriers, registry, hub, proposals, status, lock_delays, gossip, shared };
-        tokio::spawn(rpc::serve(
-            cluster.clone(),
-            network.rpc,
-            network.tls,
-            network.connections_per_address,
-            stop.clone(),
-        ));
         tokio::spawn(cluster_id::run(cluster.clone(), id_file, stop.clone()));
         if !cluster.observes() {
             tokio::spawn(outdated::run(cluster.clone(), stop.clone()));
@@ -147,6 +138,12 @@ impl Cluster {
         if let Some(expect) = expect {
             tokio::spawn(bootstrap::run(cluster.clone(), expect, stop));
         }
-        Ok(cluster)
+        let server = RpcServer {
+            cluster: cluster.clone(),
+            listener: network.rpc,
+            tls: network.tls,
+            per_address: network.connections_per_address,
+        };
+        Ok((cluster, server))
     }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use callboard_cluster::ttl_timers::TtlTimers;
-use callboard_cluster::{Cluster, Error};
+use callboard_cluster::{Cluster, Error, SessionTimers};
 use callboard_proto::api::query::Consistency;
 use callboard_proto::session::SessionRow;
 use callboard_proto::text::Text;
@@ -40,6 +40,12 @@ struct Shared {
     timers: Mutex<TtlTimers<Text>>,
 }
 
+impl SessionTimers for Sessions {
+    fn renew_session(&self, session: &str) -> bool {
+        self.renew_local(session).is_some()
+    }
+}
+
 impl Sessions {
     /// The sessions of a cluster; [`watch`] expires them.
     #[must_use]
@@ -59,7 +65,7 @@ impl Sessions {
     /// If no leader can be reached, or it has lost its quorum.
     pub async fn renew(&self, id: &Text) -> Result<Option<Arc<SessionRow>>, Error> {
         let cluster = &self.shared.cluster;
-        if !cluster.renew_session(id).await? {
+        if !cluster.renew_session(self, id).await? {
             return Ok(None);
         }
         // The session may have been created through another node a moment ago.

@@ -7,13 +7,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use callboard_consensus::{Options, Role};
+use callboard_control::acl::SharedTokens;
 use callboard_control::cluster::{
-    self, BootstrapMode, Cluster, ClusterOptions, GossipOptions, GossipSockets, HeartbeatOutcome, Keyring,
-    KeyringOptions, LeaderMemory, PresenceId, retry_join,
+    self, BootstrapMode, Cluster, ClusterOptions, GossipOptions, GossipSockets, Keyring, KeyringOptions, RpcHandlers,
+    RpcServer, retry_join,
 };
 use callboard_control::registry::{AutopilotSettings, Topic};
 use callboard_control::session::{self, SessionSettings, Sessions};
-use callboard_proto::{CheckId, NodeName};
+use callboard_proto::NodeName;
 use parking_lot::Mutex;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
@@ -87,7 +88,7 @@ impl Node {
         loop {
             let dead = CancellationToken::new();
             let reason = match Box::pin(Cluster::start(self.options(&setup, &dead))).await {
-                Ok(cluster) => self.serve(cluster, &setup, &dead).await,
+                Ok((cluster, rpc)) => self.serve(cluster, rpc, &setup, &dead).await,
                 Err(error) => format!("{:#}", anyhow::Error::from(error)),
             };
             let is_expected = dead.is_cancelled() || reason.contains(&std::io::ErrorKind::StorageFull.to_string());
@@ -107,14 +108,14 @@ impl Node {
     }
 
     /// Returns why the server ended.
-    async fn serve(&self, cluster: Cluster, setup: &Setup, dead: &CancellationToken) -> String {
+    async fn serve(&self, cluster: Cluster, rpc: RpcServer, setup: &Setup, dead: &CancellationToken) -> String {
         info!(node = %self.name, id = cluster.node_id(), "up");
         let sessions = Sessions::new(cluster.clone(), SessionSettings { ttl_min: Duration::ZERO });
+        rpc.serve(RpcHandlers { sessions: Some(Arc::new(sessions.clone())), ..RpcHandlers::default() });
         tokio::spawn(session::watch(sessions.clone(), dead.clone()));
         let others = (1..=setup.size).map(ip).filter(|ip| *ip != self.ip).map(|ip| ip.to_string()).collect();
         tokio::spawn(retry_join(cluster.clone(), others, Duration::from_secs(1), None, dead.clone()));
         let process = Arc::new(Process { cluster: cluster.clone(), sessions, dead: dead.clone(), watched: 0.into() });
-        cluster.set_leader_memory(&(process.clone() as Arc<dyn LeaderMemory>));
         *self.process.lock() = Some(process.clone());
         let (mut status, mut key) = (cluster.subscribe(), cluster.hub().subscribe(&[Topic::Key(KEYS[0].into())]));
         loop {
@@ -160,6 +161,7 @@ impl Node {
             network,
             leader_wait: Duration::from_secs(7),
             raft_multiplier: 1,
+            tokens: SharedTokens::default(),
             autopilot: AutopilotSettings { cleanup: false, stabilization, ..AutopilotSettings::default() },
         }
     }
@@ -178,19 +180,4 @@ impl Process {
             answer = tokio::time::timeout(within, request) => answer.ok()?.ok(),
         }
     }
-}
-
-/// The simulation has no health checks.
-impl LeaderMemory for Process {
-    fn renew_session(&self, session: &str) -> bool {
-        self.sessions.renew_local(session).is_some()
-    }
-
-    fn heartbeat(&self, _: &NodeName, _: &CheckId, _: Option<PresenceId>) -> HeartbeatOutcome {
-        HeartbeatOutcome::Unknown
-    }
-
-    fn presence_lost(&self, _: PresenceId) {}
-
-    fn checks_registered(&self, _: &NodeName, _: &[CheckId]) {}
 }

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use callboard_cluster::acl::AclSettings;
+use callboard_cluster::acl::{AclSettings, SharedTokens};
 use callboard_cluster::identity::{Identity, node_row, with_meta};
 use callboard_cluster::tls::{Purpose, Tls, TlsError, TlsSettings, TlsVersion};
 use callboard_cluster::{
@@ -73,6 +73,7 @@ pub(super) fn cluster_options(
     rpc: TcpListener,
     gossip: (UdpSocket, TcpListener),
     tls: Option<RpcTls>,
+    tokens: SharedTokens,
 ) -> Result<ClusterOptions, Error> {
     let cluster = &config.cluster;
     let data_dir = config.data_dir.clone().filter(|_| !config.dev);
@@ -108,6 +109,7 @@ pub(super) fn cluster_options(
         leader_wait,
         raft_multiplier,
         autopilot,
+        tokens,
     })
 }
 

@@ -10,10 +10,7 @@ use arc_swap::ArcSwap;
 use callboard_api::{Api, HttpListener, Parts, routes, serve};
 use callboard_cluster::acl::Acl;
 use callboard_cluster::tls::{Purpose, Tls};
-use callboard_cluster::{
-    AccessControl, Cluster, HeartbeatOutcome, LeaderMemory, PresenceId, RpcTls, acl, expire_decisions, private_files,
-    retry_join, tls,
-};
+use callboard_cluster::{Cluster, RpcHandlers, RpcTls, acl, expire_decisions, private_files, retry_join, tls};
 use callboard_consensus::Role;
 use callboard_node::change_log::ChangeLog;
 use callboard_node::check::{CheckSettings, Checks, watch};
@@ -25,7 +22,7 @@ use callboard_node::local_state::{self, Folder, LocalState};
 use callboard_node::session::{SessionSettings, Sessions};
 use callboard_node::telemetry::Telemetry;
 use callboard_node::{change_log, connect, dns, event, exec, session, telemetry};
-use callboard_proto::{CheckId, NodeName};
+use callboard_proto::NodeName;
 use callboard_registry::Topic;
 use callboard_xds::{GrpcListener, Xds};
 use tokio::time::error::Elapsed;
@@ -65,34 +62,6 @@ pub struct Server {
     tasks: TaskTracker,
     stop: CancellationToken,
     leave: CancellationToken,
-    /// Keeps the value alive: the cluster holds only a weak reference.
-    _memory: Arc<dyn LeaderMemory>,
-    /// The same for access control.
-    _access_control: Arc<dyn AccessControl>,
-}
-
-/// State that exists only in the leader's memory: TTL timers of checks and sessions.
-struct Memory {
-    checks: Checks,
-    sessions: Sessions,
-}
-
-impl LeaderMemory for Memory {
-    fn renew_session(&self, session: &str) -> bool {
-        self.sessions.renew_local(session).is_some()
-    }
-
-    fn heartbeat(&self, node: &NodeName, check: &CheckId, presence: Option<PresenceId>) -> HeartbeatOutcome {
-        self.checks.renew_local(&(node.folded(), check.clone()), presence)
-    }
-
-    fn presence_lost(&self, presence: PresenceId) {
-        self.checks.presence_lost(presence);
-    }
-
-    fn checks_registered(&self, node: &NodeName, checks: &[CheckId]) {
-        self.checks.start_timers(node, checks);
-    }
 }
 
 impl Server {
@@ -117,13 +86,13 @@ impl Server {
         };
         let dns_address = listeners.dns_address().map_err(|source| Error::Socket { what: "DNS", source })?;
         let grpc = listeners.grpc_addresses().map_err(|source| Error::Socket { what: "gRPC", source })?;
-        let acl = Arc::new(Acl::new(acl_settings(&config))?);
+        let acl = Acl::new(acl_settings(&config))?;
         let between = options::between_nodes(&config)?;
         let rpc_tls = between.clone().map(|tls| RpcTls::new(tls, &options::server_name(&config))).transpose();
         let rpc_tls = rpc_tls.map_err(Error::ServerName)?;
-        let options = cluster_options(&config, listeners.rpc, listeners.gossip, rpc_tls)?;
-        let cluster = Cluster::start(options).await?;
-        acl.attach(&cluster);
+        let options = cluster_options(&config, listeners.rpc, listeners.gossip, rpc_tls, acl.tokens())?;
+        let (cluster, rpc) = Cluster::start(options).await?;
+        let acl = Arc::new(acl.in_cluster(cluster.clone()));
         // The first start has created files.
         secure_data_folder(&config);
         let identity = Arc::new(identity(&config, &cluster, (http, dns_address), grpc));
@@ -139,8 +108,6 @@ impl Server {
         let authority = Authority::new(cluster.clone(), authority_options(&config, &identity));
         let (call, calls) = Exec::calls();
         let events = Events::new(cluster.clone(), identity.node_name.clone(), config.remote_exec.then_some(call));
-        let memory: Arc<dyn LeaderMemory> = Arc::new(Memory { checks: checks.clone(), sessions: sessions.clone() });
-        cluster.set_leader_memory(&memory);
         let limits = Arc::new(ArcSwap::from_pointee(settings::http_limits(&config)));
         let folder = config.data_dir.as_ref().filter(|_| !config.dev);
         let list = folder.map(|folder| folder.join("definitions.json"));
@@ -199,18 +166,28 @@ impl Server {
             stop: stop.clone(),
             leave: leave.clone(),
         });
-        let access_control: Arc<dyn AccessControl> = api.clone();
-        cluster.set_access_control(&access_control);
-        cluster.set_name_lookup(dns::name_lookup(acl.clone()));
+        let xds = Xds::new(
+            cluster.clone(),
+            acl.clone(),
+            authority.clone(),
+            identity.clone(),
+            telemetry.clone(),
+            stop.clone(),
+        );
+        // Nothing above may wait for another node: this node receives no Raft messages until here.
+        rpc.serve(RpcHandlers {
+            sessions: Some(Arc::new(sessions.clone())),
+            checks: Some(Arc::new(checks.clone())),
+            access_control: Some(api.clone()),
+            name_lookup: Some(dns::name_lookup(acl.clone())),
+            streams: Some(callboard_xds::answer_agents(xds.clone())),
+        });
         for address in &config.cluster.join {
             if let Err(error) = cluster.gossip().join(address).await {
                 cluster.shutdown().await;
                 return Err(Error::Join(error));
             }
         }
-        let (cluster_of, acl_of, of) = (cluster.clone(), acl.clone(), identity.clone());
-        let xds = Xds::new(cluster_of, acl_of, authority.clone(), of, telemetry.clone(), stop.clone());
-        cluster.set_stream_handler(callboard_xds::answer_agents(xds.clone()));
         if !config.cluster.retry_join.is_empty() {
             tasks.spawn(join_or_stop(cluster.clone(), config.cluster.clone(), stop.clone()));
         }
@@ -284,20 +261,7 @@ impl Server {
         port_report::log(&config, http, https, dns_address, grpc.0.or(grpc.1));
         info!(?http, ?https, dns = ?dns_address, grpc = ?grpc.0, grpc_tls = ?grpc.1, "serving");
         let node_name = config.node_name.clone();
-        Ok(Server {
-            http,
-            https,
-            dns: dns_address,
-            reloader,
-            node_name,
-            cluster,
-            local,
-            tasks,
-            stop,
-            leave,
-            _memory: memory,
-            _access_control: access_control,
-        })
+        Ok(Server { http, https, dns: dns_address, reloader, node_name, cluster, local, tasks, stop, leave })
     }
 
     /// Cancel this token to make the node leave the cluster and stop.

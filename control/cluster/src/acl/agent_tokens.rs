@@ -6,11 +6,16 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, LazyLock};
 
+use callboard_proto::acl::rows::{ANONYMOUS_SECRET, SecretHash};
+use parking_lot::RwLock;
 use serde_json::{Map, Value};
 
 use super::Secret;
 use crate::private_files;
+
+static ANONYMOUS: LazyLock<Secret> = LazyLock::new(|| Secret::new(ANONYMOUS_SECRET));
 
 /// What a token is used for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -71,6 +76,23 @@ impl TokenUse {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct AgentTokens {
     tokens: BTreeMap<TokenUse, Secret>,
+}
+
+/// The current tokens of this node. Clones share them: access control replaces tokens, and the cluster sends them.
+#[derive(Debug, Clone, Default)]
+pub struct SharedTokens(pub(super) Arc<RwLock<AgentTokens>>);
+
+impl SharedTokens {
+    /// The token for a use; if none is set, the default token or the anonymous token.
+    pub(crate) fn effective(&self, token_use: TokenUse) -> Secret {
+        let tokens = self.0.read();
+        tokens.get(token_use).or_else(|| tokens.get(TokenUse::Default)).unwrap_or(&ANONYMOUS).clone()
+    }
+
+    /// The hashes of all tokens, including the anonymous token.
+    pub(crate) fn hashes(&self) -> Vec<SecretHash> {
+        self.0.read().tokens.values().chain([&*ANONYMOUS]).map(Secret::hash).collect()
+    }
 }
 
 /// The token file cannot be read or written. The tokens in use are unchanged.

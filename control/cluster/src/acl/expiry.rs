@@ -77,7 +77,7 @@ mod tests {
 
     #[tokio::test]
     async fn the_leader_deletes_expired_tokens() {
-        let cluster = Cluster::start(ClusterOptions::alone().await).await.unwrap();
+        let (cluster, _rpc) = Cluster::start(ClusterOptions::alone().await).await.unwrap();
         cluster.subscribe().wait_for(|status| status.ready).await.unwrap();
         let put = async |secret: &str, expires: Option<u64>| {
             let token = seed::token(&Secret::new(secret), "", Sources::default(), Duration::ZERO);

@@ -20,7 +20,7 @@ mod secret;
 pub mod seed;
 
 pub use access::{Access, Denial, of_check};
-pub use agent_tokens::{AgentTokens, TokenUse, UnwritableTokens};
+pub use agent_tokens::{AgentTokens, SharedTokens, TokenUse, UnwritableTokens};
 pub use cluster_rules::{AccessRules, LeaderRules};
 pub use expiry::{delete_expired_tokens, now};
 pub use follow::follow_leader;

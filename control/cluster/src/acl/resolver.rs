@@ -5,7 +5,7 @@
 
 use std::collections::HashMap;
 use std::path::PathBuf;
-use std::sync::{Arc, LazyLock, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use callboard_proto::Index;
@@ -22,7 +22,7 @@ use tracing::error;
 use super::access::{Access, Rights};
 use super::cluster_rules::{AccessRules, LeaderRules};
 use super::secret::{same, sha256};
-use super::{AgentTokens, Secret, TokenUse, UnwritableTokens, expiry};
+use super::{AgentTokens, Secret, SharedTokens, TokenUse, UnwritableTokens, expiry};
 use crate::Cluster;
 
 /// The most tokens in the cache.
@@ -67,9 +67,9 @@ pub struct Acl {
     settings: AclSettings,
     leader: RwLock<LeaderRules>,
     /// Where to see whether the cluster has tokens, until the leader has answered.
-    cluster: OnceLock<Cluster>,
+    cluster: Option<Cluster>,
     anonymous: SecretHash,
-    tokens: RwLock<AgentTokens>,
+    tokens: SharedTokens,
     kept: Mutex<HashMap<SecretHash, CachedRights>>,
     read: Mutex<HashMap<(Text, Index), Arc<RuleSet>>>,
 }
@@ -103,21 +103,28 @@ impl Acl {
         Ok(Acl {
             settings,
             leader: RwLock::default(),
-            cluster: OnceLock::new(),
+            cluster: None,
             anonymous: sha256(ANONYMOUS_SECRET.as_bytes()),
-            tokens: RwLock::new(tokens),
+            tokens: SharedTokens(Arc::new(RwLock::new(tokens))),
             kept: Mutex::default(),
             read: Mutex::default(),
         })
     }
 
     /// Connects access control to the cluster. Until the leader has answered, a registry with the built-in policies counts
-    /// as one that denies by default. Called once, before the node serves requests; later calls have no effect.
-    pub fn attach(&self, cluster: &Cluster) {
+    /// as one that denies by default.
+    #[must_use]
+    pub fn in_cluster(self, cluster: Cluster) -> Acl {
         if cluster.is_leader() {
             self.set_leader_rules(LeaderRules::Own);
         }
-        let _ = self.cluster.set(cluster.clone());
+        Acl { cluster: Some(cluster), ..self }
+    }
+
+    /// The tokens of this node, for starting the cluster.
+    #[must_use]
+    pub fn tokens(&self) -> SharedTokens {
+        self.tokens.clone()
     }
 
     /// Records the leader's settings.
@@ -138,7 +145,7 @@ impl Acl {
             LeaderRules::Own => own,
             LeaderRules::Are(rules) => own.and(rules),
             LeaderRules::Unknown => {
-                if self.cluster.get().is_some_and(Cluster::is_guarded) {
+                if self.cluster.as_ref().is_some_and(Cluster::is_guarded) {
                     own.and(AccessRules::CLOSED)
                 } else {
                     own
@@ -169,36 +176,31 @@ impl Acl {
     /// the anonymous one.
     #[must_use]
     pub fn token_of(&self, given: Option<&Secret>) -> Secret {
-        let default = || self.tokens.read().get(TokenUse::Default).cloned();
-        static NONE: LazyLock<Secret> = LazyLock::new(|| Secret::new(ANONYMOUS_SECRET));
-        given.cloned().or_else(default).unwrap_or_else(|| NONE.clone())
+        given.cloned().unwrap_or_else(|| self.tokens.effective(TokenUse::Default))
     }
 
     /// The token of this node's own requests.
     #[must_use]
     pub fn own_token(&self) -> Secret {
-        let own = self.tokens.read().get(TokenUse::Agent).cloned();
-        self.token_of(own.as_ref())
+        self.tokens.effective(TokenUse::Agent)
     }
 
     /// The token of DNS queries.
     #[must_use]
     pub fn dns_token(&self) -> Secret {
-        let own = self.tokens.read().get(TokenUse::Dns).cloned();
-        self.token_of(own.as_ref())
+        self.tokens.effective(TokenUse::Dns)
     }
 
     /// The token for services in configuration files, if one is set.
     #[must_use]
     pub fn definitions_token(&self) -> Option<Text> {
-        self.tokens.read().get(TokenUse::ConfigFileRegistration).map(|token| token.reveal().clone())
+        self.tokens.0.read().get(TokenUse::ConfigFileRegistration).map(|token| token.reveal().clone())
     }
 
     /// The hashes of all tokens of this node.
     #[must_use]
     pub fn own_tokens(&self) -> Vec<SecretHash> {
-        let own = TokenUse::ALL.into_iter().filter_map(|token_use| self.hash_for(token_use));
-        own.chain([self.anonymous]).collect()
+        self.tokens.hashes()
     }
 
     /// Whether a request without a token may do more than the anonymous token allows: access control is off, allows by
@@ -219,7 +221,7 @@ impl Acl {
     /// # Errors
     /// If it cannot be stored. It is in use all the same until the process stops.
     pub fn set_token(&self, token_use: TokenUse, token: &str) -> Result<(), UnwritableTokens> {
-        let mut tokens = self.tokens.write();
+        let mut tokens = self.tokens.0.write();
         tokens.set(token_use, token);
         match &self.settings.tokens_file {
             Some(path) => tokens.write(path),
@@ -303,7 +305,7 @@ impl Acl {
     }
 
     fn hash_for(&self, token_use: TokenUse) -> Option<SecretHash> {
-        self.tokens.read().get(token_use).map(Secret::hash)
+        self.tokens.0.read().get(token_use).map(Secret::hash)
     }
 
     /// The token for a use, or its replacement.

@@ -138,7 +138,7 @@ impl Feed {
             let tokens = self.tokens.lock();
             (tokens.used.iter().copied().collect::<Vec<_>>(), tokens.version)
         };
-        tokens.extend(cluster.access_control().iter().flat_map(|access| access.own_tokens()));
+        tokens.extend(cluster.shared.tokens.hashes());
         let known = self.latest.lock().seen;
         let seen = Seen { log_index: known.log_index.max(log_index), ..known };
         let request = encode(&ExcerptRequest { tokens, seen, wait });

@@ -12,6 +12,7 @@ use http_body_util::{BodyExt as _, Either, Full, LengthLimitError, Limited};
 use hyper::body::Incoming;
 
 use super::caller::{Caller, Role};
+use super::handlers::{NOT_SERVED, RpcHandlers};
 use super::refusals::Refusals;
 use super::wire::{
     AGENT, CommittedWrite, LOG_INDEX, LeaderRequest, LeaderResponse, NO_QUORUM, PARTIES, Parties, ReadGuarantee,
@@ -47,18 +48,19 @@ pub(super) type Body = Either<Full<Bytes>, tonic::body::Body>;
 /// Answers a request. A refusal is logged.
 pub(super) async fn handle(
     cluster: &Cluster,
+    handlers: &RpcHandlers,
     caller: &Caller,
     refusals: &Refusals,
     request: Request<Incoming>,
 ) -> Response<Body> {
     let path = request.uri().path().to_owned();
     if path.starts_with(HTTP) {
-        return answer_http(cluster, caller, request).await.map(Either::Left);
+        return answer_http(cluster, handlers, caller, request).await.map(Either::Left);
     }
-    if let Some(streams) = cluster.shared.stream_handler.get().filter(|_| path.starts_with(XDS)) {
+    if let Some(streams) = handlers.streams.as_ref().filter(|_| path.starts_with(XDS)) {
         return streams(request).await.map(Either::Right);
     }
-    let (status, body) = match answer(cluster, caller, request).await {
+    let (status, body) = match answer(cluster, handlers, caller, request).await {
         Ok(body) => (StatusCode::OK, body),
         Err((status, text)) => {
             if status.is_client_error() {
@@ -73,9 +75,14 @@ pub(super) async fn handle(
 }
 
 /// Answers a request that a client sent to an agent, by the rules for HTTP requests.
-async fn answer_http(cluster: &Cluster, caller: &Caller, request: Request<Incoming>) -> Response<Full<Bytes>> {
-    let Some(access) = cluster.access_control() else {
-        let mut response = Response::new(Full::from("this node is starting"));
+async fn answer_http(
+    cluster: &Cluster,
+    handlers: &RpcHandlers,
+    caller: &Caller,
+    request: Request<Incoming>,
+) -> Response<Full<Bytes>> {
+    let Some(access) = &handlers.access_control else {
+        let mut response = Response::new(Full::from(NOT_SERVED));
         *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
         return response;
     };
@@ -103,7 +110,7 @@ fn agent_of(caller: &Caller, headers: &HeaderMap) -> Option<Agent> {
     is_agent.then(|| Agent { name: name.unwrap_or_default(), token: text(TOKEN).map(|token| Secret::new(&token)) })
 }
 
-async fn answer(cluster: &Cluster, caller: &Caller, request: Request<Incoming>) -> Answer {
+async fn answer(cluster: &Cluster, handlers: &RpcHandlers, caller: &Caller, request: Request<Incoming>) -> Answer {
     if request.method() != Method::POST {
         return Err((StatusCode::METHOD_NOT_ALLOWED, "the method must be POST".to_owned()));
     }
@@ -134,10 +141,10 @@ async fn answer(cluster: &Cluster, caller: &Caller, request: Request<Incoming>) 
     }
     if let Some(term) = path.strip_prefix("/internal/write/") {
         let term = term.parse().map_err(|_| malformed(format!("the term {term:?} is not a number")))?;
-        return write(cluster, agent, body, Some(term)).await;
+        return write(cluster, handlers, agent, body, Some(term)).await;
     }
     match path {
-        "/internal/propose" => write(cluster, agent, body, None).await,
+        "/internal/propose" => write(cluster, handlers, agent, body, None).await,
         "/internal/barrier" => {
             let guarantee = decode::<ReadGuarantee>(&body).map_err(malformed)?;
             Ok(encode(
@@ -154,10 +161,10 @@ async fn answer(cluster: &Cluster, caller: &Caller, request: Request<Incoming>) 
             if caller.role == Role::Agent && !cluster.is_for_agents(&request) {
                 return Err(servers_only("this request"));
             }
-            if let Some(Err(error)) = agent.map(|agent| cluster.permit_request(&agent, &request)) {
+            if let Some(Err(error)) = agent.map(|agent| handlers.permit_request(&agent, &request)) {
                 return Ok(encode(&Err::<LeaderResponse, _>(error)));
             }
-            Ok(encode(&cluster.execute(request).await))
+            Ok(encode(&cluster.execute(handlers.memory(), request).await))
         }
         "/internal/begin" => {
             let voters = decode(&body).map_err(malformed)?;
@@ -175,15 +182,13 @@ async fn answer(cluster: &Cluster, caller: &Caller, request: Request<Incoming>) 
             Ok(encode(&observer::answer(cluster, &member.name, request).await))
         }
         "/internal/lookup" => {
-            let starting = || (StatusCode::SERVICE_UNAVAILABLE, "this node is starting".to_owned());
-            let look_up = cluster.shared.name_lookup.get().ok_or_else(starting)?;
+            let look_up = handlers.name_lookup.as_ref().ok_or_else(not_served)?;
             let question: Vec<u8> = decode(&body).map_err(malformed)?;
             look_up(cluster.registry(), &agent.unwrap_or_default(), &question).map_err(malformed)
         }
         "/internal/access" => {
             decode::<()>(&body).map_err(malformed)?;
-            let starting = || (StatusCode::SERVICE_UNAVAILABLE, "this node is starting".to_owned());
-            Ok(encode(&cluster.access_control().ok_or_else(starting)?.rules()))
+            Ok(encode(&handlers.access_control.as_ref().ok_or_else(not_served)?.rules()))
         }
         "/internal/gossip" => {
             decode::<()>(&body).map_err(malformed)?;
@@ -213,15 +218,25 @@ fn check_parties(cluster: &Cluster, headers: &HeaderMap) -> Result<(), (StatusCo
     if is_member { Ok(()) } else { Err((StatusCode::CONFLICT, reason())) }
 }
 
+fn not_served() -> (StatusCode, String) {
+    (StatusCode::SERVICE_UNAVAILABLE, NOT_SERVED.to_owned())
+}
+
 fn malformed(reason: String) -> (StatusCode, String) {
     (StatusCode::BAD_REQUEST, reason)
 }
 
 /// Writes a log entry, if this node leads, and in the given term if there is one.
-async fn write(cluster: &Cluster, agent: Option<Agent>, entry: Bytes, term: Option<u64>) -> Answer {
+async fn write(
+    cluster: &Cluster,
+    handlers: &RpcHandlers,
+    agent: Option<Agent>,
+    entry: Bytes,
+    term: Option<u64>,
+) -> Answer {
     // Bytes that this node cannot apply would have no effect, or would stop it.
     let (batch, suffix) = log_entry::decode_with_suffix(&entry).map_err(|error| malformed(error.to_string()))?;
-    if let Some(Err(error)) = agent.map(|agent| cluster.permit(&agent, &batch)) {
+    if let Some(Err(error)) = agent.map(|agent| handlers.permit(&agent, &batch)) {
         return Ok(encode(&Err::<CommittedWrite, _>(error)));
     }
     let entry = if batch.iter().any(Command::may_move_address) && cluster.keeps_addresses() {

@@ -30,6 +30,7 @@ mod caller;
 mod client;
 mod connections;
 mod convert;
+mod handlers;
 mod multiplexed;
 mod pooled;
 mod refusals;
@@ -38,7 +39,8 @@ mod tls;
 mod wire;
 
 pub(crate) use client::{Lane, PeerAddress, RpcClient, RpcError};
-pub(crate) use serve::serve;
+pub use handlers::RpcHandlers;
+pub use serve::RpcServer;
 pub use tls::RpcTls;
 pub(crate) use wire::{
     CommittedWrite, InitialVoter, LOG_INDEX, LeaderRequest, LeaderResponse, LeaderResult, Parties, ReadGuarantee,

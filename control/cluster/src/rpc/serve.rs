@@ -12,11 +12,11 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use tokio::sync::Semaphore;
-use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
 
 use super::answer::handle;
 use super::caller::Caller;
+use super::handlers::RpcHandlers;
 use super::refusals::Refusals;
 use super::tls::{RpcTls, accept};
 use crate::client_connections::ClientConnections;
@@ -31,24 +31,37 @@ const IDLE_MAX: Duration = Duration::from_secs(120);
 /// The most concurrent requests on a connection of a client agent, blocked reads included.
 const REQUESTS_MAX: u32 = 8192;
 
-/// What all connections share.
+/// The RPC server of a node before it serves. Connections of other nodes wait until [`Self::serve`].
+#[must_use = "other nodes cannot reach this node until it serves"]
+pub struct RpcServer {
+    pub(crate) cluster: Cluster,
+    pub(crate) listener: Box<dyn Listener>,
+    pub(crate) tls: Option<RpcTls>,
+    /// The maximum number of connections from one address; further ones are closed.
+    pub(crate) per_address: usize,
+}
+
+impl RpcServer {
+    /// Serves in a task of its own until [`Cluster::shutdown`].
+    pub fn serve(self, handlers: RpcHandlers) {
+        tokio::spawn(accept_connections(self, handlers));
+    }
+}
+
+/// The state that all connections share.
 struct Service {
     cluster: Cluster,
     tls: Option<RpcTls>,
+    handlers: RpcHandlers,
     refusals: Refusals,
 }
 
-/// Serves until stopped. An address may have `per_address` connections; further ones are closed.
-pub(crate) async fn serve(
-    cluster: Cluster,
-    listener: Box<dyn Listener>,
-    tls: Option<RpcTls>,
-    per_address: usize,
-    stop: CancellationToken,
-) {
+async fn accept_connections(server: RpcServer, handlers: RpcHandlers) {
+    let RpcServer { cluster, listener, tls, per_address } = server;
+    let stop = cluster.shared.stop.clone();
     let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     let clients = ClientConnections::default();
-    let service = Arc::new(Service { cluster, tls, refusals: Refusals::default() });
+    let service = Arc::new(Service { cluster, tls, handlers, refusals: Refusals::default() });
     loop {
         let Ok(permit) = permits.clone().acquire_owned().await else { return };
         let accepted = tokio::select! {
@@ -95,7 +108,9 @@ async fn connection(service: &Arc<Service>, stream: Box<dyn Stream>, from: Socke
     let answer = service_fn(move |request| {
         asked.store(true, Ordering::Relaxed);
         let service = service.clone();
-        async move { Ok::<_, Infallible>(handle(&service.cluster, &caller, &service.refusals, request).await) }
+        async move {
+            Ok::<_, Infallible>(handle(&service.cluster, &service.handlers, &caller, &service.refusals, request).await)
+        }
     });
     let mut builder = auto::Builder::new(TokioExecutor::new());
     builder.http1().timer(TokioTimer::new()).header_read_timeout(IDLE_MAX);

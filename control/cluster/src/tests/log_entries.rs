@@ -9,7 +9,7 @@ use callboard_consensus::{Committed, Machine, Options, Raft};
 use callboard_registry::{Command, KvCondition, Registry};
 
 use crate::rpc::{Lane, RpcClient};
-use crate::{Cluster, ClusterOptions, log_entry};
+use crate::{Cluster, ClusterOptions, RpcHandlers, log_entry};
 
 /// Commands as release 0.3.0 put them into the log, and the state that it reached by them.
 const RELEASED: &[u8] = include_bytes!("../../../registry/src/tests/released/log.bin");
@@ -43,7 +43,9 @@ async fn write_log(folder: &Path, entries: &[Vec<u8>]) {
 }
 
 async fn open(folder: &Path) -> Result<Cluster, callboard_consensus::Error> {
-    Cluster::start(ClusterOptions { data_dir: Some(folder.to_owned()), ..ClusterOptions::alone().await }).await
+    Cluster::start(ClusterOptions { data_dir: Some(folder.to_owned()), ..ClusterOptions::alone().await })
+        .await
+        .map(|(cluster, _)| cluster)
 }
 
 fn set(key: &str) -> Command {
@@ -79,7 +81,8 @@ async fn an_entry_of_a_newer_release_stops_the_node_with_the_name_of_the_release
 
 #[tokio::test]
 async fn bytes_that_are_no_log_entry_are_refused_before_they_are_written() {
-    let cluster = Cluster::start(ClusterOptions::alone().await).await.unwrap();
+    let (cluster, rpc) = Cluster::start(ClusterOptions::alone().await).await.unwrap();
+    rpc.serve(RpcHandlers::default());
     let client = RpcClient::new(std::sync::Arc::new(crate::sockets::TcpDialer), None);
     let address = cluster.local_member().rpc;
     let valid = log_entry::encode(&[set("a")]).unwrap();

@@ -5,7 +5,6 @@ use std::path::Path;
 use std::sync::Arc;
 
 use callboard_consensus::Rpc;
-use callboard_proto::acl::rows::SecretHash;
 use callboard_registry::{Command, KvCondition};
 use http::{Request, Response};
 use hyper::body::Incoming;
@@ -16,12 +15,12 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
-use crate::acl::{AccessRules, Secret};
+use crate::acl::AccessRules;
 use crate::observer::ExcerptRequest;
 use crate::rpc::{InitialVoter, LeaderRequest, ReadGuarantee, encode};
 use crate::tls::issue::{AuthorityOptions, CertificateOptions, Issued, Role, authority, certificate};
 use crate::tls::{Purpose, Tls, TlsSettings};
-use crate::{AccessControl, Agent, AgentResponse, Cluster, ClusterOptions, Network, RpcTls, log_entry};
+use crate::{AccessControl, Agent, AgentResponse, Cluster, ClusterOptions, Network, RpcHandlers, RpcTls, log_entry};
 
 /// The name in the certificates of servers.
 const SERVER: &str = "server.dc1.consul";
@@ -74,19 +73,11 @@ fn messages() -> Vec<Message> {
 }
 
 /// Allows everything: this test is about who may call at all.
-struct Open;
+pub(super) struct Open;
 
 impl AccessControl for Open {
     fn rules(&self) -> AccessRules {
         AccessRules { enabled: false, denies_by_default: false, key_list_policy: false }
-    }
-
-    fn own_token(&self) -> Secret {
-        Secret::new("own")
-    }
-
-    fn own_tokens(&self) -> Vec<SecretHash> {
-        Vec::new()
     }
 
     fn permit(&self, _agent: &Agent, _commands: &[Command]) -> Result<(), String> {
@@ -169,7 +160,14 @@ async fn exchange(mut stream: impl AsyncRead + AsyncWrite + Unpin, path: &str, b
 async fn start(folder: &Path, tls: &Arc<Tls>) -> Cluster {
     let options = ClusterOptions::alone().await;
     let network = Network { tls: Some(RpcTls::new(tls.clone(), SERVER).unwrap()), ..options.network };
-    Cluster::start(ClusterOptions { data_dir: Some(folder.join("data")), network, ..options }).await.unwrap()
+    let (cluster, rpc) =
+        Cluster::start(ClusterOptions { data_dir: Some(folder.join("data")), network, ..options }).await.unwrap();
+    rpc.serve(RpcHandlers {
+        access_control: Some(Arc::new(Open)),
+        name_lookup: Some(Box::new(|_, _, question| Ok(question.to_vec()))),
+        ..RpcHandlers::default()
+    });
+    cluster
 }
 
 #[tokio::test]
@@ -178,9 +176,6 @@ async fn every_message_is_answered_to_the_callers_that_need_it_and_refused_to_al
     let (own, other) = (an_authority(), an_authority());
     let server = tls(&folder.path().join("server"), &own, Role::Server);
     let cluster = start(folder.path(), &server).await;
-    let access: Arc<dyn AccessControl> = Arc::new(Open);
-    cluster.set_access_control(&access);
-    cluster.set_name_lookup(Box::new(|_, _, question| Ok(question.to_vec())));
     cluster.propose(set("before")).await.unwrap();
     let address = cluster.local_member().rpc;
     let foreign = tls(&folder.path().join("foreign"), &other, Role::Server).config_for_agents();

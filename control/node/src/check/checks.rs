@@ -8,7 +8,7 @@ use callboard::check::limits::Quality;
 use callboard::check::output::clip;
 use callboard_cluster::acl::Acl;
 use callboard_cluster::ttl_timers::{self, TtlTimers};
-use callboard_cluster::{Cluster, Error, HeartbeatOutcome, PresenceId};
+use callboard_cluster::{CheckTimers, Cluster, Error, HeartbeatOutcome, PresenceId};
 use callboard_proto::api::query::Consistency;
 use callboard_proto::api::valid::InvalidRequest;
 use callboard_proto::definition::{Figures, Probe};
@@ -102,6 +102,20 @@ pub(super) struct State {
     pub(super) qualities: HashMap<Key, Quality>,
 }
 
+impl CheckTimers for Checks {
+    fn renew_check(&self, node: &NodeName, check: &CheckId, presence: Option<PresenceId>) -> HeartbeatOutcome {
+        self.renew_local(&(node.folded(), check.clone()), presence)
+    }
+
+    fn lose_presence(&self, presence: PresenceId) {
+        self.presence_lost(presence);
+    }
+
+    fn checks_registered(&self, node: &NodeName, checks: &[CheckId]) {
+        self.start_timers(node, checks);
+    }
+}
+
 impl Checks {
     /// The checks of a cluster; `watch` runs them.
     #[must_use]
@@ -143,7 +157,7 @@ impl Checks {
         if cluster.is_leader() {
             self.start_timers(node, &ids);
         } else if !ids.is_empty()
-            && let Err(error) = cluster.checks_registered(node.clone(), ids).await
+            && let Err(error) = cluster.checks_registered(self, node.clone(), ids).await
         {
             // The registration is written. The next leader restarts every timer.
             debug!(error = &error as &dyn std::error::Error, "could not restart the check's TTL timer on the leader");
@@ -191,7 +205,7 @@ impl Checks {
         let key = key_of(check);
         let beaten = match cluster.is_leader() {
             true => self.renew_local(&key, beat.presence),
-            false => cluster.heartbeat(key.0.clone(), key.1.clone(), beat.presence).await?,
+            false => cluster.heartbeat(self, key.0.clone(), key.1.clone(), beat.presence).await?,
         };
         let (status, output) = self.judge(&registry, &beat)?;
         let known = match beaten {

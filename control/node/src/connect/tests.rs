@@ -144,7 +144,7 @@ fn keys_are_not_shown() {
 
 async fn an_authority() -> Authority {
     let options = callboard_cluster::ClusterOptions::alone().await;
-    let cluster = Cluster::start(options).await.unwrap();
+    let (cluster, _rpc) = Cluster::start(options).await.unwrap();
     Authority::new(
         cluster,
         AuthorityOptions {

@@ -167,7 +167,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_fired_event_is_listed_and_wakes_readers_once() {
-        let cluster = Cluster::start(ClusterOptions::alone().await).await.unwrap();
+        let (cluster, _rpc) = Cluster::start(ClusterOptions::alone().await).await.unwrap();
         let (sender, mut calls) = mpsc::channel(8);
         let events = Events::new(cluster.clone(), NodeName::parse("n1").unwrap(), Some(sender));
         let stop = CancellationToken::new();

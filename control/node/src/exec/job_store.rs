@@ -245,7 +245,7 @@ mod tests {
     async fn stopping_does_not_wait_for_a_leader() {
         // There is no leader, and there will be none.
         let options = ClusterOptions { bootstrap: BootstrapMode::Expect(3), ..ClusterOptions::alone().await };
-        let cluster = Cluster::start(options).await.unwrap();
+        let (cluster, _rpc) = Cluster::start(options).await.unwrap();
         let (acl, stop) = (Arc::new(Acl::new(AclSettings::default()).unwrap()), CancellationToken::new());
         let call = JobCall { prefix: "p".to_owned(), session: "s".to_owned(), ..JobCall::default() };
         let store = JobStore::new(cluster.clone(), acl, NodeName::parse("n1").unwrap(), call, stop.clone());

@@ -73,9 +73,9 @@ impl Drop for Presence {
         if self.api.stop.is_cancelled() {
             return;
         }
-        let (cluster, id) = (self.api.cluster.clone(), self.id);
+        let (api, id) = (self.api.clone(), self.id);
         tokio::spawn(async move {
-            let error = match tokio::time::timeout(REPORT_MAX, cluster.presence_lost(id)).await {
+            let error = match tokio::time::timeout(REPORT_MAX, api.cluster.presence_lost(&api.checks, id)).await {
                 Ok(Ok(())) => return,
                 Ok(Err(error)) => error.to_string(),
                 Err(elapsed) => elapsed.to_string(),
