@@ -79,8 +79,14 @@ impl ClusterOptions {
     #[allow(clippy::unwrap_used, reason = "for tests")]
     pub async fn alone() -> ClusterOptions {
         let any = std::net::SocketAddr::from(([127, 0, 0, 1], 0));
-        let tcp = tokio::net::TcpListener::bind(any).await.unwrap();
-        let udp = tokio::net::UdpSocket::bind(any).await.unwrap();
+        // Gossip uses one port for both protocols.
+        let (tcp, udp) = loop {
+            let tcp = tokio::net::TcpListener::bind(any).await.unwrap();
+            match tokio::net::UdpSocket::bind(tcp.local_addr().unwrap()).await {
+                Err(error) if error.kind() == std::io::ErrorKind::AddrInUse => {}
+                udp => break (tcp, udp.unwrap()),
+            }
+        };
         let network = Network {
             rpc: Box::new(tokio::net::TcpListener::bind(any).await.unwrap()),
             gossip: GossipSockets::new(udp, tcp),

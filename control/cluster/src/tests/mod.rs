@@ -1,5 +1,6 @@
-//! Whole nodes with log entries and requests that no node of this release writes.
+//! Tests of whole nodes.
 
 mod clock;
 mod log_entries;
 mod node_port;
+mod virtual_addresses;
