@@ -3,7 +3,6 @@
 //! A body that many readers share is compressed once: recent results are cached by their input. Large bodies are
 //! compressed on a separate thread, so that other requests are not delayed.
 
-use std::collections::VecDeque;
 use std::io::Write as _;
 
 use bytes::Bytes;
@@ -11,8 +10,8 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use http::header::{CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE};
 use http::{HeaderMap, HeaderValue};
-use parking_lot::Mutex;
 
+use crate::byte_cache::{ByteCache, byte_cache};
 use crate::reply::Response;
 use crate::response_body::ResponseBody;
 
@@ -25,16 +24,17 @@ const CACHED_MAX: usize = 64;
 const CACHED_BYTES_MAX: usize = 16 << 20;
 
 /// A cache of compressed bodies.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct GzipCache {
-    kept: Mutex<CachedBodies>,
+    /// The original and the compressed bytes, by the address and length of the original. Holding the original keeps its
+    /// address from being reused.
+    bodies: ByteCache<(usize, usize), (Bytes, Bytes)>,
 }
 
-#[derive(Debug, Default)]
-struct CachedBodies {
-    /// The original and the compressed bytes. Holding the original keeps its address from being reused.
-    bodies: VecDeque<(Bytes, Bytes)>,
-    bytes: usize,
+impl Default for GzipCache {
+    fn default() -> GzipCache {
+        GzipCache { bodies: byte_cache(CACHED_MAX, CACHED_BYTES_MAX) }
+    }
 }
 
 /// Whether a client accepts gzip (RFC 9110, section 12.5.3).
@@ -61,8 +61,9 @@ impl GzipCache {
         let is_script = headers.get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"text/javascript"));
         let level = if is_script { Compression::default() } else { Compression::fast() };
         let body = body.clone();
-        let zipped = match self.find(&body) {
-            Some(zipped) => zipped,
+        let key = (body.as_ptr().addr(), body.len());
+        let zipped = match self.bodies.get(&key) {
+            Some(((_, zipped), _)) => zipped,
             None => {
                 let zipped = if body.len() < BODY_LARGE {
                     compress(&body, level)
@@ -75,7 +76,8 @@ impl GzipCache {
                 };
                 match zipped {
                     Ok(zipped) => {
-                        self.keep(body, zipped.clone());
+                        let size = body.len() + zipped.len();
+                        self.bodies.insert(key, ((body, zipped.clone()), size));
                         zipped
                     }
                     Err(error) => {
@@ -98,27 +100,7 @@ impl GzipCache {
 
     /// Frees all bodies.
     pub(crate) fn clear(&self) {
-        *self.kept.lock() = CachedBodies::default();
-    }
-
-    fn find(&self, body: &Bytes) -> Option<Bytes> {
-        let kept = self.kept.lock();
-        let same = |held: &Bytes| held.as_ptr() == body.as_ptr() && held.len() == body.len();
-        kept.bodies.iter().find(|(held, _)| same(held)).map(|(_, zipped)| zipped.clone())
-    }
-
-    fn keep(&self, body: Bytes, zipped: Bytes) {
-        let mut kept = self.kept.lock();
-        let more = body.len() + zipped.len();
-        if more > CACHED_BYTES_MAX / 4 {
-            return;
-        }
-        kept.bytes += more;
-        kept.bodies.push_back((body, zipped));
-        while kept.bodies.len() > CACHED_MAX || kept.bytes > CACHED_BYTES_MAX {
-            let Some((body, zipped)) = kept.bodies.pop_front() else { break };
-            kept.bytes -= body.len() + zipped.len();
-        }
+        self.bodies.clear();
     }
 }
 
@@ -173,6 +155,6 @@ mod tests {
                 zipped.compress_response(reply::json_bytes(Bytes::from(format!("{number}").repeat(2000)))).await;
             assert!(response.headers().contains_key(CONTENT_ENCODING));
         }
-        assert!(zipped.kept.lock().bodies.len() <= CACHED_MAX);
+        assert!(zipped.bodies.len() <= CACHED_MAX);
     }
 }

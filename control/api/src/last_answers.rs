@@ -1,13 +1,13 @@
 //! On a client agent without a copy of the registry: the last answers to reads that may be old, for the time when no server
-//! answers. The oldest ones make room for new ones.
+//! answers. When the cache is full, rarely used responses are evicted first.
 
-use std::collections::{HashMap, VecDeque};
 use std::time::Instant;
 
 use bytes::Bytes;
 use callboard_proto::acl::rows::SecretHash;
 use http::HeaderMap;
-use parking_lot::Mutex;
+
+use crate::byte_cache::{ByteCache, byte_cache};
 
 /// The most bytes of all answers.
 const BYTES_MAX: usize = 16 << 20;
@@ -26,38 +26,22 @@ pub(crate) struct LastAnswer {
 }
 
 /// The answers.
-#[derive(Default)]
-pub(crate) struct LastAnswers(Mutex<Answers>);
+pub(crate) struct LastAnswers(ByteCache<Question, LastAnswer>);
 
-#[derive(Default)]
-struct Answers {
-    by_question: HashMap<Question, LastAnswer>,
-    /// Each question once, the oldest answer first.
-    order: VecDeque<Question>,
-    bytes: usize,
+impl Default for LastAnswers {
+    fn default() -> LastAnswers {
+        LastAnswers(byte_cache(BYTES_MAX / HEAD, BYTES_MAX))
+    }
 }
 
 impl LastAnswers {
     pub(crate) fn get(&self, question: &Question) -> Option<LastAnswer> {
-        self.0.lock().by_question.get(question).cloned()
+        self.0.get(question).map(|(answer, _)| answer)
     }
 
     pub(crate) fn put(&self, question: Question, answer: LastAnswer) {
-        let size = |(_, path): &Question, answer: &LastAnswer| HEAD + 2 * path.len() + answer.body.len();
-        let mut answers = self.0.lock();
-        let Answers { by_question, order, bytes } = &mut *answers;
-        *bytes += size(&question, &answer);
-        if let Some(before) = by_question.insert(question.clone(), answer) {
-            *bytes -= size(&question, &before);
-            order.retain(|other| *other != question);
-        }
-        order.push_back(question);
-        while *bytes > BYTES_MAX {
-            let Some(oldest) = order.pop_front() else { return };
-            if let Some(answer) = by_question.remove(&oldest) {
-                *bytes -= size(&oldest, &answer);
-            }
-        }
+        let size = HEAD + question.1.len() + answer.body.len();
+        self.0.insert(question, (answer, size));
     }
 }
 
@@ -66,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_newest_answers_stay() {
+    fn the_last_response_is_kept_within_the_size_limit() {
         let answers = LastAnswers::default();
         let question = |path: &str| (SecretHash([0; 32]), path.to_owned());
         let put = |path: &str, length| {
@@ -77,11 +61,11 @@ mod tests {
         put("a", 10);
         put("b", 10);
         put("a", 20);
-        let rest = BYTES_MAX - 2 * HEAD - 24;
-        put("c", rest);
-        assert_eq!((known("a"), known("b"), known("c")), (Some(20), None, Some(rest)));
-        put("d", BYTES_MAX + 1);
-        assert_eq!((known("a"), known("c"), known("d")), (None, None, None));
-        assert_eq!(answers.0.lock().bytes, 0);
+        assert_eq!((known("a"), known("b")), (Some(20), Some(10)));
+        put("b", BYTES_MAX + 1);
+        assert_eq!(known("b"), None, "a response that is too large still replaces the older one");
+        put("c", BYTES_MAX / 2);
+        put("d", BYTES_MAX / 2);
+        assert_eq!((known("c"), known("d")), (None, Some(BYTES_MAX / 2)));
     }
 }

@@ -10,6 +10,7 @@ mod api;
 mod authorize_write;
 mod blocking_query;
 mod browser_guard;
+mod byte_cache;
 mod catch_up;
 mod central_config;
 mod change_stream;

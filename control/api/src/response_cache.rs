@@ -3,36 +3,35 @@
 //! An answer depends only on the query, the caller's permissions and the [`AnswerAge`] of the state. So thousands of readers
 //! that wake together need one encoding. The cache is bounded by entries and bytes.
 
-use std::collections::{HashMap, HashSet};
+use std::convert::Infallible;
 use std::hash::{BuildHasher as _, Hash, RandomState};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use callboard_proto::Index;
 use parking_lot::Mutex;
-use twox_hash::XxHash3_64;
+use quick_cache::sync::Cache;
 
-const SHARDS: usize = 16;
-/// The most queries in one shard.
-const QUESTIONS_MAX: usize = 256;
-/// The most queries that are remembered as asked before.
-const ASKED_MAX: usize = 4096;
-/// The most bytes in one shard.
-const BYTES_MAX: usize = 4 << 20;
+use crate::byte_cache::{ByteCache, byte_cache};
+
+/// The maximum number of queries in each cache.
+const QUERIES_MAX: usize = 4096;
+/// The maximum size of all responses, in bytes.
+const BYTES_MAX: usize = 64 << 20;
 
 /// The cache.
-#[derive(Default)]
 pub(crate) struct ResponseCache {
-    shards: [Mutex<Shard>; SHARDS],
+    responses: ByteCache<String, Arc<Entry>>,
     hasher: RandomState,
     /// The hashes of the queries of cached reads.
-    asked: Mutex<HashSet<u64>>,
+    asked: Cache<u64, ()>,
 }
 
-#[derive(Default)]
-struct Shard {
-    answers: HashMap<Box<str>, Arc<Entry>>,
-    bytes: usize,
+impl Default for ResponseCache {
+    fn default() -> ResponseCache {
+        let responses = byte_cache(QUERIES_MAX, BYTES_MAX);
+        ResponseCache { responses, hasher: RandomState::new(), asked: Cache::new(QUERIES_MAX) }
+    }
 }
 
 /// The latest answer to one query. The lock is held while it is encoded, so that it is encoded once.
@@ -59,34 +58,22 @@ pub(crate) struct AnswerAge {
 impl ResponseCache {
     /// Returns whether a cached read asked this before, and remembers it.
     pub(crate) fn was_asked(&self, question: &impl Hash) -> bool {
-        let mut asked = self.asked.lock();
-        if asked.len() >= ASKED_MAX {
-            asked.clear();
+        let hash = self.hasher.hash_one(question);
+        let was_asked = self.asked.get(&hash).is_some();
+        if !was_asked {
+            self.asked.insert(hash, ());
         }
-        !asked.insert(self.hasher.hash_one(question))
+        was_asked
     }
 
     /// Frees all answers.
     pub(crate) fn clear(&self) {
-        self.shards.iter().for_each(|shard| *shard.lock() = Shard::default());
+        self.responses.clear();
     }
 
     /// The answer to a query at an age; encodes it if it is not in the cache.
     pub(crate) fn get(&self, question: &str, age: AnswerAge, encode: impl FnOnce() -> SharedAnswer) -> SharedAnswer {
-        let shard = &self.shards[XxHash3_64::oneshot(question.as_bytes()) as usize % SHARDS];
-        let entry = {
-            let mut shard = shard.lock();
-            match shard.answers.get(question) {
-                Some(entry) => entry.clone(),
-                None => {
-                    if shard.answers.len() >= QUESTIONS_MAX || shard.bytes > BYTES_MAX {
-                        shard.answers.clear();
-                        shard.bytes = 0;
-                    }
-                    shard.answers.entry(question.into()).or_default().clone()
-                }
-            }
-        };
+        let Ok((entry, _)) = self.responses.get_or_insert_with(question, || Ok::<_, Infallible>(Default::default()));
         let mut latest = entry.latest.lock();
         match &*latest {
             Some((at, body)) if *at == age => return body.clone(),
@@ -95,10 +82,10 @@ impl ResponseCache {
             _ => {}
         }
         let body = encode();
-        let before = latest.replace((age, body.clone())).map_or(0, |(_, old)| old.body.len());
-        drop(latest);
-        let mut shard = shard.lock();
-        shard.bytes = (shard.bytes + body.body.len()).saturating_sub(before);
+        *latest = Some((age, body.clone()));
+        // A huge response counts as half of the cache, so that it is stored: a copy for each reader would take more memory.
+        let size = (question.len() + body.body.len()).min(BYTES_MAX / 2);
+        self.responses.insert(question.to_owned(), (entry.clone(), size));
         body
     }
 }
@@ -128,14 +115,17 @@ mod tests {
     }
 
     #[test]
-    fn memory_is_bounded() {
-        let answers = ResponseCache::default();
-        for question in 0..100_000 {
-            let age = AnswerAge { restore_generation: 0, index: Index(1) };
-            let answer = || SharedAnswer { body: Bytes::from_static(b"0123456789"), left_out: false };
-            answers.get(&question.to_string(), age, answer);
+    fn entries_and_bytes_are_bounded_and_the_newest_response_is_shared() {
+        let age = AnswerAge { restore_generation: 0, index: Index(1) };
+        for (size, entries_max) in [(10, QUERIES_MAX), (BYTES_MAX / 8, 8), (BYTES_MAX + 1, 2)] {
+            let (cache, body) = (ResponseCache::default(), Bytes::from(vec![0; size]));
+            for query in 0..2 * QUERIES_MAX {
+                cache.get(&query.to_string(), age, || SharedAnswer { body: body.clone(), left_out: false });
+                cache.get(&query.to_string(), age, || panic!("query {query} of {size} bytes is encoded twice"));
+            }
+            assert!(cache.responses.len() <= entries_max, "{size}");
+            cache.clear();
+            assert!(body.is_unique(), "the cache still holds a body");
         }
-        let held: usize = answers.shards.iter().map(|shard| shard.lock().answers.len()).sum();
-        assert!(held <= SHARDS * QUESTIONS_MAX);
     }
 }

@@ -19,7 +19,7 @@ impl Host {
     /// Reads them from the system.
     ///
     /// # Errors
-    /// If the interfaces cannot be listed.
+    /// If the host name or the interfaces cannot be read.
     pub(super) fn read() -> std::io::Result<Host> {
         let mut interfaces = Vec::new();
         for found in nix::ifaddrs::getifaddrs()? {
@@ -29,7 +29,7 @@ impl Host {
             let v6 = address.as_sockaddr_in6().map(|address| IpAddr::V6(address.ip()));
             interfaces.extend(v4.or(v6).map(|ip| (found.interface_name, ip)));
         }
-        let read = std::fs::read_to_string("/proc/sys/kernel/hostname").ok().map(|name| name.trim().to_owned());
+        let read = nix::sys::utsname::uname()?.nodename().to_str().map(str::to_owned);
         let name = read.or_else(|| std::env::var("HOSTNAME").ok()).filter(|name| !name.is_empty());
         // Without the file there are no other names.
         let hosts = std::fs::read_to_string("/etc/hosts").unwrap_or_default();

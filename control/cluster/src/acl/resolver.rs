@@ -1,9 +1,7 @@
 //! Resolves a token to its permissions.
 //!
-//! Results are cached until the token, a policy or a role changes; changes to other tokens do not matter. When the
-//! cache is full, it is emptied.
+//! Results are cached until the token, a policy or a role changes; changes to other tokens do not matter.
 
-use std::collections::HashMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +14,8 @@ use callboard_proto::acl::templates::{self, Template};
 use callboard_proto::acl::{Authority, Fallback, Grant, InvalidRules, Label, Resource, Rule, RuleSet};
 use callboard_proto::text::Text;
 use callboard_registry::{AclTopic, Registry};
-use parking_lot::{Mutex, RwLock};
+use parking_lot::RwLock;
+use quick_cache::sync::Cache;
 use tracing::error;
 
 use super::access::{Access, Rights};
@@ -70,8 +69,8 @@ pub struct Acl {
     cluster: Option<Cluster>,
     anonymous: SecretHash,
     tokens: SharedTokens,
-    kept: Mutex<HashMap<SecretHash, CachedRights>>,
-    read: Mutex<HashMap<(Text, Index), Arc<RuleSet>>>,
+    kept: Cache<SecretHash, CachedRights>,
+    read: Cache<(Text, Index), Arc<RuleSet>>,
 }
 
 /// Cached permissions, and the state in which they are valid.
@@ -106,8 +105,8 @@ impl Acl {
             cluster: None,
             anonymous: sha256(ANONYMOUS_SECRET.as_bytes()),
             tokens: SharedTokens(Arc::new(RwLock::new(tokens))),
-            kept: Mutex::default(),
-            read: Mutex::default(),
+            kept: Cache::new(CACHED_MAX),
+            read: Cache::new(PARSED_MAX),
         })
     }
 
@@ -338,7 +337,7 @@ impl Acl {
         if token.is_none() && !recovers && !same(&hash, &self.anonymous) {
             return Err(UnknownToken);
         }
-        let fits = |kept: &&CachedRights| {
+        let fits = |kept: &CachedRights| {
             kept.stamp == stamp
                 && match (&kept.token, token) {
                     (None, None) => true,
@@ -346,7 +345,7 @@ impl Acl {
                     _ => false,
                 }
         };
-        let kept = self.kept.lock().get(&hash).filter(fits).map(|kept| kept.rights.clone());
+        let kept = self.kept.get(&hash).filter(fits).map(|kept| kept.rights);
         let rights = match kept {
             Some(rights) => rights,
             None => {
@@ -355,11 +354,7 @@ impl Acl {
                     None if recovers => self.recovery(),
                     None => self.rights(ANONYMOUS.into(), Authority::of([], rules.fallback()), None),
                 });
-                let mut kept = self.kept.lock();
-                if kept.len() >= CACHED_MAX {
-                    kept.clear();
-                }
-                kept.insert(hash, CachedRights { stamp, token: token.cloned(), rights: rights.clone() });
+                self.kept.insert(hash, CachedRights { stamp, token: token.cloned(), rights: rights.clone() });
                 rights
             }
         };
@@ -417,16 +412,7 @@ impl Acl {
             _ => {}
         }
         let place = (policy.hash.clone(), policy.modified);
-        if let Some(rules) = self.read.lock().get(&place) {
-            return Ok(rules.clone());
-        }
-        let rules = Arc::new(RuleSet::read(&policy.rules)?);
-        let mut read = self.read.lock();
-        if read.len() >= PARSED_MAX {
-            read.clear();
-        }
-        read.insert(place, rules.clone());
-        Ok(rules)
+        self.read.get_or_insert_with(&place, || RuleSet::read(&policy.rules).map(Arc::new))
     }
 
     /// The permissions of the recovery token, for operators when no other token works.

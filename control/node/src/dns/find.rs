@@ -4,7 +4,6 @@
 //! into records. [`InstanceCache`] caches the healthy instances of a service while the registry does not change, because walking
 //! its tables costs more than the rest of an answer.
 
-use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -15,13 +14,15 @@ use callboard_proto::dns::{Found, InstanceRow, Lookup, NodeRow, Order, Settings}
 use callboard_proto::{CheckStatus, Instance, InstanceId, Node, NodeName, ServiceName};
 use callboard_registry::prepared_query::{Asker, Fit, matching_instances, sort_near};
 use callboard_registry::{Registry, Resolved};
+use quick_cache::Weighter;
+use quick_cache::unsync::Cache;
 
 use super::context::RegistryView;
 use crate::catalog::gateway::ingress;
 
-/// The most cached sets of rows; beyond it the cache is emptied.
+/// The most cached sets of rows.
 const SETS_MAX: usize = 4096;
-/// The most rows in the cache; beyond it the cache is emptied.
+/// The most rows in the cache.
 const ROWS_MAX: usize = 1 << 18;
 
 /// A healthy instance.
@@ -37,8 +38,16 @@ pub(super) struct HealthyInstance {
 pub(super) struct InstanceCache {
     seen: RegistryView,
     only_passing: bool,
-    sets: HashMap<CacheKey, Arc<[HealthyInstance]>>,
-    kept: usize,
+    sets: Cache<CacheKey, Arc<[HealthyInstance]>, ByRows>,
+}
+
+/// Weighs a set by its rows. The minimum weight bounds the number of sets.
+struct ByRows;
+
+impl Weighter<CacheKey, Arc<[HealthyInstance]>> for ByRows {
+    fn weight(&self, _: &CacheKey, rows: &Arc<[HealthyInstance]>) -> u64 {
+        rows.len().max(ROWS_MAX / SETS_MAX) as u64
+    }
 }
 
 /// The key of a set of rows; names are in lower case.
@@ -53,25 +62,20 @@ enum CacheKey {
 impl InstanceCache {
     /// Starts with a state of the registry. `only_passing` also leaves out instances with status `warning`.
     pub(super) fn new(seen: RegistryView, only_passing: bool) -> InstanceCache {
-        InstanceCache { seen, only_passing, sets: HashMap::new(), kept: 0 }
+        InstanceCache { seen, only_passing, sets: Cache::with_weighter(SETS_MAX, ROWS_MAX as u64, ByRows) }
     }
 
     /// Switches to another state; keeps the cache if it is the same.
     pub(super) fn update(&mut self, seen: RegistryView) {
         if !Arc::ptr_eq(&self.seen.registry, &seen.registry) || !self.seen.access.is_same(&seen.access) {
             self.seen = seen;
-            self.forget();
+            self.sets.clear();
         }
     }
 
     /// The present state.
     pub(super) fn seen(&self) -> &RegistryView {
         &self.seen
-    }
-
-    fn forget(&mut self) {
-        self.sets.clear();
-        self.kept = 0;
     }
 
     /// The healthy instances for a lookup.
@@ -88,10 +92,6 @@ impl InstanceCache {
             return rows.clone();
         }
         let rows = find(&self.seen, &wanted, self.only_passing);
-        if self.sets.len() >= SETS_MAX || self.kept + rows.len() > ROWS_MAX {
-            self.forget();
-        }
-        self.kept += rows.len();
         self.sets.insert(wanted, rows.clone());
         rows
     }

@@ -1,20 +1,19 @@
 //! On a client agent without a copy of the registry: has a server find the rows for a name. While no server answers, the last
 //! rows count.
 
-use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
 use callboard_cluster::Cluster;
 use callboard_cluster::acl::Acl;
 use callboard_proto::dns::Lookup;
-use parking_lot::Mutex;
+use quick_cache::sync::Cache;
 use tracing::debug;
 
 use super::message::{FoundRows, Question};
 use super::options::DnsOptions;
 
-/// The most names whose last rows are remembered; beyond it, each new one replaces another.
+/// The most names whose last rows are remembered.
 const REMEMBERED_MAX: usize = 4096;
 /// How many servers are asked.
 const TRIES: u32 = 2;
@@ -23,12 +22,12 @@ const TRIES: u32 = 2;
 pub(crate) struct Remote {
     cluster: Cluster,
     acl: Arc<Acl>,
-    last: Mutex<HashMap<Lookup, Arc<FoundRows>>>,
+    last: Cache<Lookup, Arc<FoundRows>>,
 }
 
 impl Remote {
     pub(super) fn new(cluster: Cluster, acl: Arc<Acl>) -> Remote {
-        Remote { cluster, acl, last: Mutex::default() }
+        Remote { cluster, acl, last: Cache::new(REMEMBERED_MAX) }
     }
 
     /// Whether a server has to be asked for the rows of a name.
@@ -54,17 +53,13 @@ impl Remote {
             let rows = rows.map_err(|error| error.to_string());
             match rows.and_then(|rows| postcard::from_bytes::<FoundRows>(&rows).map_err(|error| error.to_string())) {
                 Ok(rows) => {
-                    let (rows, mut last) = (Arc::new(rows), self.last.lock());
-                    if last.len() >= REMEMBERED_MAX && !last.contains_key(lookup) {
-                        let other = last.keys().next().cloned();
-                        other.and_then(|other| last.remove(&other));
-                    }
-                    last.insert(lookup.clone(), rows.clone());
+                    let rows = Arc::new(rows);
+                    self.last.insert(lookup.clone(), rows.clone());
                     return Some(rows);
                 }
                 Err(reason) => debug!(reason, "a server did not look up a name"),
             }
         }
-        self.last.lock().get(lookup).cloned()
+        self.last.get(lookup)
     }
 }

@@ -3,39 +3,32 @@
 //! Reads `/proc`, so only Linux is supported. A value that cannot be read is zero and named in `Errors`.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::time::SystemTime;
 
+use procfs_core::{CpuInfo, FromRead as _, Meminfo, Uptime};
 use serde_json::{Value, json};
 
 /// The host's data under Consul's names.
 #[must_use]
 pub fn read() -> Value {
     let mut errors = Vec::new();
-    let mut file = |path: &str| match std::fs::read_to_string(path) {
-        Ok(text) => text,
-        Err(error) => {
-            errors.push(format!("{path}: {error}"));
-            String::new()
-        }
-    };
-    let memory = memory(&file("/proc/meminfo"));
-    let processors = processors(&file("/proc/cpuinfo"));
-    let uptime = uptime(&file("/proc/uptime"));
-    let release = release(&file("/etc/os-release"));
-    let hostname = file("/proc/sys/kernel/hostname").trim().to_owned();
-    let kernel = file("/proc/sys/kernel/osrelease").trim().to_owned();
+    let memory = memory(noting(&mut errors, "/proc/meminfo", Meminfo::from_file).as_ref());
+    let processors =
+        noting(&mut errors, "/proc/cpuinfo", CpuInfo::from_file).as_ref().map(processors).unwrap_or_default();
+    let uptime = noting(&mut errors, "/proc/uptime", Uptime::from_file).map_or(0, |up| up.uptime_duration().as_secs());
+    let release = release(&noting(&mut errors, "/etc/os-release", std::fs::read_to_string).unwrap_or_default());
+    let system = noting(&mut errors, "uname", |_| nix::sys::utsname::uname());
+    let hostname = system.as_ref().map(|system| system.nodename().to_string_lossy()).unwrap_or_default();
+    let kernel = system.as_ref().map(|system| system.release().to_string_lossy()).unwrap_or_default();
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     let text = |key: &str| release.get(key).cloned().unwrap_or_default();
-    let disk = match nix::sys::statvfs::statvfs("/") {
-        Ok(found) => disk(
+    let disk = noting(&mut errors, "/", nix::sys::statvfs::statvfs).map(|found| {
+        disk(
             found.fragment_size(),
             [found.blocks(), found.blocks_free(), found.blocks_available(), found.files(), found.files_free()],
-        ),
-        Err(error) => {
-            errors.push(format!("/: {error}"));
-            Value::Null
-        }
-    };
+        )
+    });
     let errors = if errors.is_empty() { Value::Null } else { json!(errors) };
     json!({
         "Memory": memory, "CPU": processors, "Disk": disk,
@@ -49,70 +42,66 @@ pub fn read() -> Value {
     })
 }
 
-/// `/proc/meminfo`, in bytes.
-fn memory(text: &str) -> Value {
-    let rows: BTreeMap<&str, u64> = text
-        .lines()
-        .filter_map(|line| {
-            let (name, rest) = line.split_once(':')?;
-            let number: u64 = rest.split_whitespace().next()?.parse().ok()?;
-            Some((name, if rest.trim_end().ends_with("kB") { number * 1024 } else { number }))
-        })
-        .collect();
-    let of = |name: &str| rows.get(name).copied().unwrap_or(0);
-    let (total, available) = (of("MemTotal"), of("MemAvailable"));
-    let used = total.saturating_sub(of("MemFree") + of("Buffers") + of("Cached"));
+/// Reads from a source; a failure is added to `errors`.
+fn noting<'s, T, E: Display>(
+    errors: &mut Vec<String>,
+    source: &'s str,
+    read: impl FnOnce(&'s str) -> Result<T, E>,
+) -> Option<T> {
+    read(source).inspect_err(|error| errors.push(format!("{source}: {error}"))).ok()
+}
+
+/// The memory statistics, in bytes. A missing value counts as zero.
+fn memory(info: Option<&Meminfo>) -> Value {
+    let total = info.map_or(0, |info| info.mem_total);
+    let available = info.and_then(|info| info.mem_available).unwrap_or(0);
+    let used = info.map_or(0, |info| total.saturating_sub(info.mem_free + info.buffers + info.cached));
     let mut shown = json!({
         "total": total, "available": available, "used": used, "usedPercent": percent(used, total),
         // Memory statistics that exist only on BSD.
         "wired": 0, "laundry": 0,
     });
-    for (shown_as, row) in MEMORY {
-        shown[shown_as] = of(row).into();
+    let rows = [
+        ("free", info.map(|info| info.mem_free)),
+        ("active", info.map(|info| info.active)),
+        ("inactive", info.map(|info| info.inactive)),
+        ("buffers", info.map(|info| info.buffers)),
+        ("cached", info.map(|info| info.cached)),
+        ("dirty", info.map(|info| info.dirty)),
+        ("writeBack", info.map(|info| info.writeback)),
+        ("writeBackTmp", info.and_then(|info| info.writeback_tmp)),
+        ("shared", info.and_then(|info| info.shmem)),
+        ("slab", info.map(|info| info.slab)),
+        ("sreclaimable", info.and_then(|info| info.s_reclaimable)),
+        ("sunreclaim", info.and_then(|info| info.s_unreclaim)),
+        ("mapped", info.map(|info| info.mapped)),
+        ("pageTables", info.and_then(|info| info.page_tables)),
+        ("swapTotal", info.map(|info| info.swap_total)),
+        ("swapFree", info.map(|info| info.swap_free)),
+        ("swapCached", info.map(|info| info.swap_cached)),
+        ("commitLimit", info.and_then(|info| info.commit_limit)),
+        ("committedAS", info.map(|info| info.committed_as)),
+        ("highTotal", info.and_then(|info| info.high_total)),
+        ("highFree", info.and_then(|info| info.high_free)),
+        ("lowTotal", info.and_then(|info| info.low_total)),
+        ("lowFree", info.and_then(|info| info.low_free)),
+        ("vmallocTotal", info.map(|info| info.vmalloc_total)),
+        ("vmallocUsed", info.map(|info| info.vmalloc_used)),
+        ("vmallocChunk", info.map(|info| info.vmalloc_chunk)),
+        ("hugePagesTotal", info.and_then(|info| info.hugepages_total)),
+        ("hugePagesFree", info.and_then(|info| info.hugepages_free)),
+        ("hugePageSize", info.and_then(|info| info.hugepagesize)),
+    ];
+    for (name, value) in rows {
+        shown[name] = value.unwrap_or(0).into();
     }
     shown
 }
 
-/// The memory statistics shown, each with its row in `/proc/meminfo`. A missing row counts as zero.
-const MEMORY: [(&str, &str); 29] = [
-    ("free", "MemFree"),
-    ("active", "Active"),
-    ("inactive", "Inactive"),
-    ("buffers", "Buffers"),
-    ("cached", "Cached"),
-    ("dirty", "Dirty"),
-    ("writeBack", "Writeback"),
-    ("writeBackTmp", "WritebackTmp"),
-    ("shared", "Shmem"),
-    ("slab", "Slab"),
-    ("sreclaimable", "SReclaimable"),
-    ("sunreclaim", "SUnreclaim"),
-    ("mapped", "Mapped"),
-    ("pageTables", "PageTables"),
-    ("swapTotal", "SwapTotal"),
-    ("swapFree", "SwapFree"),
-    ("swapCached", "SwapCached"),
-    ("commitLimit", "CommitLimit"),
-    ("committedAS", "Committed_AS"),
-    ("highTotal", "HighTotal"),
-    ("highFree", "HighFree"),
-    ("lowTotal", "LowTotal"),
-    ("lowFree", "LowFree"),
-    ("vmallocTotal", "VmallocTotal"),
-    ("vmallocUsed", "VmallocUsed"),
-    ("vmallocChunk", "VmallocChunk"),
-    ("hugePagesTotal", "HugePages_Total"),
-    ("hugePagesFree", "HugePages_Free"),
-    ("hugePageSize", "Hugepagesize"),
-];
-
-/// `/proc/cpuinfo`, one entry per processor.
-fn processors(text: &str) -> Vec<Value> {
-    text.split("\n\n")
-        .map(|block| {
-            let pairs = block.lines().filter_map(|line| line.split_once(':'));
-            pairs.map(|(name, value)| (name.trim(), value.trim())).collect::<BTreeMap<&str, &str>>()
-        })
+/// One entry per CPU.
+fn processors(info: &CpuInfo) -> Vec<Value> {
+    (0..info.num_cores())
+        .filter_map(|cpu| info.get_info(cpu))
         .filter(|row| row.contains_key("processor"))
         .map(|row| {
             let of = |name: &str| row.get(name).copied().unwrap_or("");
@@ -128,11 +117,6 @@ fn processors(text: &str) -> Vec<Value> {
             })
         })
         .collect()
-}
-
-fn uptime(text: &str) -> u64 {
-    let seconds = text.split(['.', ' ']).next().unwrap_or("");
-    seconds.trim().parse().unwrap_or(0)
 }
 
 /// `/etc/os-release` (freedesktop.org, os-release).
@@ -168,22 +152,26 @@ mod tests {
 
     #[test]
     fn system_files_are_parsed() {
-        let memory = memory("MemTotal: 100 kB\nMemFree: 20 kB\nBuffers: 10 kB\nCached: 20 kB\nMemAvailable: 60 kB\n");
+        let zeros = "SwapCached Active Inactive SwapTotal SwapFree Dirty Writeback Mapped Slab Committed_AS \
+                     VmallocTotal VmallocUsed VmallocChunk ";
+        let text = zeros.replace(' ', ": 0 kB\n") + "MemTotal: 100 kB\nMemFree: 20 kB\nBuffers: 10 kB\nCached: 20 kB\n";
+        let memory = memory(Some(&Meminfo::from_read(text.as_bytes()).unwrap()));
         assert_eq!((&memory["total"], &memory["used"]), (&json!(102_400), &json!(51_200)));
         assert_eq!(memory["usedPercent"], json!(50.0));
-        let processors = processors("processor\t: 0\nmodel name\t: X\nflags : a b\n\nprocessor : 1\ncpu MHz : 2.5\n\n");
+        let text = "processor\t: 0\nmodel name\t: X\nflags : a b\n\nprocessor : 1\ncpu MHz : 2.5\n\n";
+        let processors = processors(&CpuInfo::from_read(text.as_bytes()).unwrap());
         assert_eq!((processors.len(), &processors[0]["flags"]), (2, &json!(["a", "b"])));
         assert_eq!(processors[1]["mhz"], json!(2.5));
-        assert_eq!(uptime("6768.12 100.0"), 6768);
         assert_eq!(release("ID=debian\nVERSION_ID=\"12\"\n")["VERSION_ID"], "12");
         assert_eq!(disk(512, [100, 50, 40, 10, 5])["used"], json!(25_600));
     }
 
     #[test]
     fn malformed_system_files_give_zeros() {
-        assert_eq!(memory("?")["usedPercent"], json!(0.0));
-        assert!(processors("").is_empty());
-        assert_eq!(uptime(""), 0);
+        let mut errors = Vec::new();
+        let info = noting(&mut errors, "meminfo", |_| Meminfo::from_read(&b"?"[..]));
+        assert_eq!((&memory(info.as_ref())["usedPercent"], errors.len()), (&json!(0.0), 1));
+        assert!(processors(&CpuInfo::from_read(&b""[..]).unwrap()).is_empty());
     }
 
     #[test]

@@ -3,6 +3,9 @@
 //! Each socket task has one writer and uses it for every response, so that writing allocates nothing once its buffers
 //! have grown. Names are compressed (RFC 1035 section 4.1.4) except the targets of SRV records (RFC 2782), which later
 //! names may still refer to. Case is kept, so only names of equal case share bytes.
+//!
+//! hickory-proto is not used here: it allocates for every message, and would more than halve the responses per core. The
+//! parent module has the measurement.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, Hasher};
