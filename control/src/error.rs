@@ -6,7 +6,7 @@ use callboard_cluster::acl::UnwritableTokens;
 
 use crate::config::{Address, ConfigError};
 
-/// What was attempted, and what is true afterwards.
+/// The failure of a control node. Each variant states what is true afterwards.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
@@ -48,13 +48,13 @@ pub enum Error {
     /// The gossip key is invalid or cannot be stored. Nothing was started.
     #[error("gossip key (encrypt)")]
     Keyring(#[from] callboard_cluster::KeyError),
-    /// No member of `start_join` answers.
+    /// No member of `start_join` responds.
     #[error("joining the cluster")]
     Join(#[source] callboard_cluster::JoinError),
     /// The list of services from configuration files cannot be read. Nothing was started.
     #[error(transparent)]
     Definitions(#[from] callboard_node::config_services::DefinitionError),
-    /// The folder with the services and checks of this agent cannot be used. Nothing was started.
+    /// The directory with the services and checks of this agent cannot be used. Nothing was started.
     #[error("reading the local state")]
     LocalState(#[source] io::Error),
     /// The Raft log cannot be written any more. Every acknowledged write is on disk; nothing else was acknowledged.
@@ -63,11 +63,11 @@ pub enum Error {
         /// The log store's reason.
         reason: String,
     },
-    /// A running member has the identity of this node, or the data folder is older than what this node acknowledged. Both
-    /// happen to copies of data folders.
+    /// A running member has the identity of this node, or the data directory is older than what this node acknowledged.
+    /// Both happen to copies of data directories.
     #[error("{reason}")]
     Identity {
-        /// What was found, and what to do.
+        /// The cause and the remedy.
         reason: String,
     },
     /// The variable `CALLBOARD_LOG` is malformed. Nothing was started.
@@ -75,7 +75,7 @@ pub enum Error {
     LogFilter {
         /// Its value.
         text: String,
-        /// What is wrong with it.
+        /// Why the value is invalid.
         reason: String,
     },
     /// The log file cannot be written. Nothing was started.

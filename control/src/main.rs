@@ -1,8 +1,8 @@
-//! The program `callboard`: the control node and the command line for operators.
+//! The binary `callboard`: the control node and the command line for operators.
 
 use std::process::ExitCode;
 
-// Under many writers it takes less CPU than the system allocator, for some more memory when idle.
+// Under many writers this allocator takes less CPU than the system allocator, for some more memory when idle.
 #[cfg(feature = "mimalloc")]
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

@@ -1,9 +1,9 @@
-//! The endpoints of Consul that Callboard lacks, with the reason. Without it, a caller would suspect the path.
+//! The endpoints of Consul that Callboard lacks, with the reason. A plain 404 would look like a mistyped path.
 
 const ENTERPRISE: &str = "part of Consul Enterprise";
 const PEERING: &str = "cluster peering is not supported";
 
-/// Beginnings of paths, and why they lead nowhere.
+/// Path prefixes, each with the reason why it is not supported.
 const ABSENT: [(&str, &str); 10] = [
     ("/v1/acl/oidc/", "logins by OIDC are not supported; use an auth method of type jwt"),
     ("/v1/namespace", ENTERPRISE),

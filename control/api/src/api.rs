@@ -38,17 +38,17 @@ pub type Reload = Arc<dyn Fn() -> Pin<Box<dyn Future<Output = Result<(), String>
 pub struct Parts {
     /// The registry.
     pub cluster: Cluster,
-    /// What is registered with this agent.
+    /// The services and checks that are registered with this agent.
     pub local: LocalState,
     /// The checks that this node runs.
     pub checks: Checks,
     /// The sessions.
     pub sessions: Sessions,
-    /// The certificate authority of the mesh.
+    /// The CA of the mesh.
     pub authority: Authority,
     /// The user events of this node.
     pub events: Events,
-    /// What changed lately.
+    /// The log of recent changes.
     pub changes: ChangeLog,
     /// Access control.
     pub acl: Arc<Acl>,
@@ -72,7 +72,7 @@ pub struct Parts {
 
 /// The shared state of all connections.
 pub struct Api {
-    /// This value, for responses that outlive their request.
+    /// A reference to this API, for responses that outlive their request.
     me: Weak<Api>,
     pub(crate) cluster: Cluster,
     pub(crate) local: LocalState,
@@ -85,7 +85,7 @@ pub struct Api {
     pub(crate) identity: Arc<Identity>,
     pub(crate) telemetry: Arc<Telemetry>,
     pub(crate) sidecar_ports: (u16, u16),
-    /// Held while a port is chosen from them.
+    /// Held while a sidecar port is chosen.
     pub(crate) sidecar_turn: tokio::sync::Mutex<()>,
     pub(crate) limits: Arc<ArcSwap<HttpLimits>>,
     pub(crate) monitor: LogStream,
@@ -142,7 +142,7 @@ impl Api {
         }
     }
 
-    /// This value, for a response that outlives its request.
+    /// An owned reference to this API, for a response that outlives its request.
     pub(crate) fn shared(&self) -> Result<Arc<Api>, Failure> {
         self.me.upgrade().ok_or(Failure::Cluster(callboard_cluster::Error::Stopping))
     }

@@ -1,9 +1,9 @@
 //! The wait loop behind every read of the registry.
 //!
-//! A read is a [`BlockingQuery`]. Without an index it is answered at once; with one, as soon as its own index has
-//! passed it, the wait time is over or the node stops. A query for a single missing object is answered once when its table has changed,
-//! and then waits until the object exists: changes of other objects do not wake it. Permissions are checked in the
-//! state that the answer comes from, again after every wake-up.
+//! A read is a [`BlockingQuery`]. Without an index it returns at once; with one, as soon as its own index has passed
+//! it, the wait time is over or the node stops. A query for a single missing object returns once when its table has
+//! changed, and then waits until the object exists: changes of other objects do not wake it. Permissions are checked in
+//! the state that the response comes from, again after every wake-up.
 
 use std::fmt::Write as _;
 
@@ -21,7 +21,7 @@ use crate::reply::{self, Failure, Response};
 use crate::request::Call;
 use crate::response_cache::{AnswerAge, SharedAnswer};
 
-/// Answers a query, after waiting for a change if it asks for one.
+/// Responds to a query, after waiting for a change if it asks for one.
 pub(crate) async fn read(
     call: &Call<'_>,
     options: &ReadOptions,
@@ -36,7 +36,7 @@ pub(crate) async fn read(
     answer(call, options, question, &view)
 }
 
-/// Returns the state that a query is answered from, after waiting for a change if it asks for one.
+/// Returns the state that a query is served from, after waiting for a change if it asks for one.
 pub(crate) async fn current(
     call: &Call<'_>,
     options: &ReadOptions,
@@ -93,7 +93,7 @@ async fn after_index(
     Ok(View { registry: api.cluster.registry(), known_leader, last_contact })
 }
 
-/// Answers a query from a state.
+/// Responds to a query from a state.
 pub(crate) fn answer(
     call: &Call<'_>,
     options: &ReadOptions,
@@ -105,7 +105,7 @@ pub(crate) fn answer(
     question.permit(&access)?;
     let index = question.index(registry);
     let mut left_out = None;
-    // The order by distance can change without the index, so such answers are not shared.
+    // The order by distance can change without the index, so such responses are not shared.
     let encoded = match question.key().filter(|_| options.near.is_none()) {
         Some(mut key) => {
             if let Some(rights) = access.fingerprint() {

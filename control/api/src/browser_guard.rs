@@ -71,7 +71,7 @@ fn is_plain(Parts { uri, headers, .. }: &Parts) -> bool {
 }
 
 /// Why a request without a token is refused; `None` if it is accepted. `shared` are the headers of every response: an
-/// origin that they admit is meant. With `tls`, the certificate already proves the name.
+/// origin that they admit is allowed. With `tls`, the certificate already proves the name.
 pub(crate) fn refusal(
     names: &HostNames,
     shared: &[(HeaderName, HeaderValue)],

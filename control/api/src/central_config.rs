@@ -25,7 +25,7 @@ impl CentralConfig {
         if call.params.has("merge-central-config") { CentralConfig::Merged } else { CentralConfig::Apart }
     }
 
-    /// The topics that can change the answer, in addition to those of its rows.
+    /// The topics that can change the response, in addition to those of its rows.
     pub(crate) fn topics(self, mut rows: Vec<Topic>) -> Vec<Topic> {
         if self == CentralConfig::Merged {
             rows.extend(KINDS.map(Topic::Config));
@@ -33,7 +33,7 @@ impl CentralConfig {
         rows
     }
 
-    /// The index of the answer; `rows` is the index of its rows.
+    /// The index of the response; `rows` is the index of its rows.
     pub(crate) fn index(self, registry: &Registry, rows: Index) -> Index {
         match self {
             CentralConfig::Merged => KINDS.into_iter().map(|kind| registry.config_index(kind)).fold(rows, Ord::max),
@@ -41,14 +41,14 @@ impl CentralConfig {
         }
     }
 
-    /// Adds the option to the key of a shared answer.
+    /// Adds the option to the key of a shared response.
     pub(crate) fn mark(self, key: &mut String) {
         if self == CentralConfig::Merged {
             key.push_str("\nM");
         }
     }
 
-    /// Starts merging for one answer.
+    /// Starts merging for one response.
     pub(crate) fn merger(self, registry: &Registry) -> Merger<'_> {
         let shown = |row: &ConfigRow| serde_json::to_value(&*row.entry).ok();
         let wanted = self == CentralConfig::Merged;
@@ -57,7 +57,7 @@ impl CentralConfig {
     }
 }
 
-/// Merges config entries into the proxies of one answer. Each entry is read once.
+/// Merges config entries into the proxies of one response. Each entry is read once.
 pub(crate) struct Merger<'r> {
     /// `None` if nothing is to be merged.
     registry: Option<&'r Registry>,

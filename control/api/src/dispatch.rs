@@ -39,7 +39,7 @@ pub(crate) struct Peer {
     pub(crate) tls: bool,
 }
 
-/// Answers a request.
+/// Responds to a request.
 pub(crate) async fn handle(api: &Api, request: Request<Incoming>, peer: Peer) -> Response {
     let started = Instant::now();
     let zips = crate::gzip::accepts(request.headers());
@@ -63,7 +63,7 @@ pub(crate) async fn handle(api: &Api, request: Request<Incoming>, peer: Peer) ->
     api.telemetry.record_response(route, writes, started, response)
 }
 
-/// Answers a GET request of this process itself, which so needs no port and no certificate.
+/// Responds to a GET request of this process itself, which needs no port and no certificate.
 ///
 /// # Errors
 /// If the target or the token cannot be part of a request.

@@ -1,4 +1,4 @@
-//! Access control for the port between nodes: what a server checks before it writes or answers for a client agent.
+//! Access control for the port between nodes: what a server checks before it writes or responds for a client agent.
 //!
 //! An agent needs no permission to report on its own node: its address, the results of its checks and its coordinate. For
 //! everything else it needs those of the token that it sends.
@@ -79,7 +79,7 @@ impl AccessControl for Api {
 }
 
 impl Api {
-    /// The node of a client agent, if it is a member that is no server.
+    /// The node of a client agent, if it is a member that is not a server.
     fn node_of(&self, agent: &Agent) -> Option<NodeName> {
         let members = self.cluster.members();
         members.get(&agent.name).filter(|member| !member.info.is_server()).map(|member| member.name.clone())

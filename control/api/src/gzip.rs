@@ -15,11 +15,11 @@ use crate::byte_cache::{ByteCache, byte_cache};
 use crate::reply::Response;
 use crate::response_body::ResponseBody;
 
-/// A smaller response fits into one packet anyway, in bytes.
+/// The minimum body size for compression, in bytes: a smaller response fits into one packet anyway.
 const BODY_MIN: usize = 1400;
 /// From this size on, compression runs on a separate thread, in bytes.
 const BODY_LARGE: usize = 256 * 1024;
-/// The most cached bodies, and their total size in bytes.
+/// The maximum number of cached bodies, and their total size in bytes.
 const CACHED_MAX: usize = 64;
 const CACHED_BYTES_MAX: usize = 16 << 20;
 

@@ -1,5 +1,5 @@
 //! Limits the time in which a client sends the headers of a request. Between two requests a connection may be idle for
-//! as long as the client wants: client pools keep connections, and some repeat no write that meets a closed one.
+//! as long as the client wants: client pools keep connections, and some do not retry a write on a closed connection.
 
 use std::io;
 use std::pin::Pin;
@@ -12,12 +12,12 @@ use callboard::http::poll_write_joined;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::Sleep;
 
-/// Counts the beginnings and ends of requests on one connection; odd while one is being answered.
+/// Counts the beginnings and ends of requests on one connection; odd while one is being handled.
 #[derive(Clone, Default)]
 pub(crate) struct Requests(Arc<AtomicU32>);
 
 impl Requests {
-    /// Call it when the headers of a request have arrived, and when it is answered.
+    /// Call it when the headers of a request have arrived, and when its response is ready.
     pub(crate) fn step(&self) {
         self.0.fetch_add(1, Relaxed);
     }
@@ -32,7 +32,7 @@ pub(crate) struct HeaderTimer<S> {
     stream: S,
     requests: Requests,
     limit: Duration,
-    /// The count when headers began, and the end of their time once they had to be waited for.
+    /// The count when the headers began, and their deadline once a read had to wait.
     running: Option<(u32, Option<Pin<Box<Sleep>>>)>,
 }
 

@@ -1,5 +1,5 @@
-//! On a client agent without a copy of the registry: the last answers to reads that may be old, for the time when no server
-//! answers. When the cache is full, rarely used responses are evicted first.
+//! On a client agent without a copy of the registry: the last responses to reads that may be old, for the time when no
+//! server responds. When the cache is full, rarely used responses are evicted first.
 
 use std::time::Instant;
 
@@ -9,15 +9,15 @@ use http::HeaderMap;
 
 use crate::byte_cache::{ByteCache, byte_cache};
 
-/// The most bytes of all answers.
+/// The maximum size of all responses, in bytes.
 const BYTES_MAX: usize = 16 << 20;
-/// What an answer takes beside its path and its body: mostly its headers.
+/// The estimated size of a response besides its path and body, mostly headers, in bytes.
 const HEAD: usize = 1024;
 
-/// What was asked: the token, and the path with the parameters that the answer depends on.
+/// The cache key: the token, and the path with the parameters that the response depends on.
 pub(crate) type Question = (SecretHash, String);
 
-/// An answer with the time at which it was true.
+/// A response with the time at which it was received.
 #[derive(Debug, Clone)]
 pub(crate) struct LastAnswer {
     pub(crate) headers: HeaderMap,
@@ -25,7 +25,7 @@ pub(crate) struct LastAnswer {
     pub(crate) at: Instant,
 }
 
-/// The answers.
+/// The responses.
 pub(crate) struct LastAnswers(ByteCache<Question, LastAnswer>);
 
 impl Default for LastAnswers {

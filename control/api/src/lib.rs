@@ -1,9 +1,10 @@
 //! Consul's HTTP API.
 //!
 //! A request passes `serve` (sockets), `dispatch` (path to route) and one handler below `handlers`. `route` is how a
-//! handler declares its paths, `route_table` lists them all and `openapi` describes them. `blocking_query` holds the one
-//! wait loop of all reads, and `change_stream` their form that does not end; `reply` chooses every status code. Handlers
-//! change state only by proposing a command. With access control, a client agent has the leader answer writes (`relay`), and servers check what it writes itself (`for_agents`).
+//! handler declares its paths, `route_table` lists them all and `openapi` describes them. `blocking_query` holds the
+//! one wait loop of all reads, and `change_stream` their streaming form; `reply` chooses every status code. Handlers
+//! change state only by proposing a command. With access control, a client agent has the leader handle writes
+//! (`relay`), and servers check what it writes itself (`for_agents`).
 
 mod absent;
 mod api;

@@ -15,18 +15,18 @@ use crate::browser_guard::HostNames;
 /// What happens to requests beyond the rate limits.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum RateMode {
-    /// They are logged and answered.
+    /// Excess requests are logged and served.
     #[default]
     Permissive,
-    /// They are rejected with status 429.
+    /// Excess requests are rejected with status 429.
     Enforcing,
 }
 
 /// The limits and headers.
 #[derive(Debug)]
 pub struct HttpLimits {
-    /// The most connections per client address; others are closed after an error response. An HTTP/2 connection carries
-    /// up to 1024 requests at a time.
+    /// The maximum number of connections per client address; others are closed after an error response. An HTTP/2
+    /// connection carries up to 1024 requests at a time.
     pub connections_per_client: usize,
     /// The largest value of a key, in bytes.
     pub kv_value_max: usize,

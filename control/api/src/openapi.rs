@@ -21,10 +21,7 @@ const STATUSES: [(&str, &str); 12] = [
     ("413", "The request body exceeds a limit, which the body names"),
     ("415", "Unsupported media type"),
     ("429", "A limit on requests or connections is reached; for health endpoints: status warning"),
-    (
-        "500",
-        "The request conflicts with the present state, or there is no leader; Consul answers both with this status",
-    ),
+    ("500", "The request conflicts with the present state, or there is no leader; Consul uses this status for both"),
     ("503", "For health endpoints: status critical or maintenance"),
 ];
 
@@ -133,7 +130,8 @@ fn describe_operation(route: &Route, operation: &Operation, generator: &mut Sche
     described
 }
 
-/// Whether a change stream may answer the operation: a read that can block, except those of access control and of operators.
+/// Whether the operation supports change streams: a read that can block, except those of access control and of
+/// operators.
 fn has_change_stream(route: &Route, operation: &Operation) -> bool {
     let has_none = ["/v1/acl/", "/v1/operator/"].iter().any(|start| route.path.starts_with(start));
     let mut parameters = operation.parameters.iter().copied().flatten();
@@ -144,15 +142,15 @@ fn has_change_stream(route: &Route, operation: &Operation) -> bool {
 fn change_line() -> Value {
     json!({
         "type": "object",
-        "description": "A line of a change stream, in answer to a request that accepts it",
+        "description": "A line of a change stream, in response to a request that accepts it",
         "required": ["Index"],
         "properties": {
             "Index": {"type": "integer", "description": "The index of a plain read with the same rows"},
-            "All": {"description": "The whole answer; it replaces all earlier rows"},
+            "All": {"description": "The whole response; it replaces all earlier rows"},
             "Set": {"type": "array", "description": "Rows that are new or differ"},
             "Gone": {
                 "type": "array",
-                "description": "The identities of rows that left the answer",
+                "description": "The identities of rows that left the response",
                 "items": {"type": "array", "items": {"type": "string"}},
             },
             "KnownLeader": {"type": "boolean", "description": "Nothing changed: whether the server knows a leader"},

@@ -1,4 +1,4 @@
-//! The headers that describe an answer from the registry.
+//! The headers that describe a response from the registry.
 
 use callboard_cluster::View;
 use callboard_cluster::acl::Secret;
@@ -21,7 +21,7 @@ const ZERO: HeaderValue = HeaderValue::from_static("0");
 const TRUE: HeaderValue = HeaderValue::from_static("true");
 const FALSE: HeaderValue = HeaderValue::from_static("false");
 
-/// Sets the headers that describe the answer.
+/// Sets the headers that describe the response.
 pub(crate) fn stamp(response: &mut Response, index: Index, view: &View, options: &ReadOptions) {
     let headers = response.headers_mut();
     headers.insert(INDEX, HeaderValue::from(index.on_wire().0));
@@ -37,7 +37,7 @@ fn stamp_contact(headers: &mut HeaderMap, view: &View) {
     headers.insert(LAST_CONTACT, if last_contact == 0 { ZERO } else { HeaderValue::from(last_contact) });
 }
 
-/// Sets the cache headers: a miss for the first read with a query, then hits. Every read is answered from the present
+/// Sets the cache headers: a miss for the first read with a query, then hits. Every read is served from the present
 /// state, which satisfies any `Cache-Control`; so the age of a hit is 0.
 pub(crate) fn stamp_cache(response: &mut Response, call: &Call<'_>) {
     let headers = response.headers_mut();

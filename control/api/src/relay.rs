@@ -1,8 +1,8 @@
-//! On a client agent: which requests servers answer, with the caller's token.
+//! On a client agent: which requests are forwarded to servers, with the caller's token.
 //!
-//! The leader answers every write that is not about this node, and what concerns the certificates of the service mesh. An
-//! agent without a copy of the registry has servers answer other reads too, except those about itself. An agent with a copy
-//! answers them by the rules of the leader; without access control every node decides alike, and nothing is relayed.
+//! The leader handles every write that is not about this node, and requests for the certificates of the service mesh.
+//! An agent without a copy of the registry forwards other reads too, except those about itself. An agent with a copy
+//! serves them by the rules of the leader; without access control every node decides alike, and nothing is relayed.
 
 use callboard_proto::api::agent::NODE_PARAM;
 use callboard_proto::api::meta::TOKEN;
@@ -18,7 +18,7 @@ use crate::request::Call;
 /// The largest body of a relayed request except an archive, in bytes: the largest accepted limit for a value.
 const BODY_MAX: usize = 2 * 1024 * 1024;
 
-/// Who answers a request.
+/// The node that responds to a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum AnsweredBy {
     /// This node.
@@ -29,7 +29,7 @@ pub(crate) enum AnsweredBy {
     Server,
 }
 
-/// Who answers a request to a route of this node.
+/// The node that responds to a request to a route of this node.
 pub(crate) fn answered_by(api: &Api, route: &str, method: &Method, params: &Params<'_>) -> AnsweredBy {
     if !api.cluster.observes() {
         return if is_for_leader(api, route, method) { AnsweredBy::Leader } else { AnsweredBy::ThisNode };
@@ -55,7 +55,7 @@ fn is_mesh(route: &str) -> bool {
     mesh.iter().any(|prefix| route.starts_with(prefix))
 }
 
-/// Whether the leader answers a request to an agent with a copy of the registry.
+/// Whether the leader responds to a request to an agent with a copy of the registry.
 fn is_for_leader(api: &Api, route: &str, method: &Method) -> bool {
     let writes = method != Method::GET && method != Method::OPTIONS;
     (is_mesh(route) || writes && !route.starts_with("/v1/agent/"))

@@ -62,7 +62,7 @@ pub(crate) enum Failure {
     /// The request names another datacenter.
     #[error("No path to datacenter")]
     Datacenter,
-    /// The request is rejected with a text that clients know. Consul answers these with status 500.
+    /// The request is rejected with a text that clients know. Consul sends these with status 500.
     #[error("{0}")]
     Refused(String),
     /// The registry could not be read or written.
@@ -235,6 +235,6 @@ pub(crate) fn encode<T: Serialize + ?Sized>(value: &T, pretty: bool) -> Bytes {
     } else {
         serde_json::to_writer(&mut body, value)
     };
-    result.expect("answers are maps with text keys and always encode");
+    result.expect("responses are maps with text keys and always encode");
     body.into()
 }

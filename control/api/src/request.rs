@@ -81,7 +81,7 @@ impl Call<'_> {
         self.access_in(&self.api.cluster.registry())
     }
 
-    /// The caller's permissions in the state that the answer comes from.
+    /// The caller's permissions in the state that the response comes from.
     pub(crate) fn access_in(&self, registry: &Registry) -> Result<Access, Failure> {
         self.api.access(registry, self.token.as_ref()).map_err(|unknown| {
             // A management token in the configuration sets access control up, and only servers know it.
@@ -105,8 +105,8 @@ impl Call<'_> {
         self.api.cluster.propose_for(self.api.acl.token_of(self.token.as_ref()), command).await
     }
 
-    /// Writes what an agent request changes on a node. What belongs to this agent is also kept in its local state, and
-    /// accepted while there is no leader. What an application registers is marked as such.
+    /// Writes the change of an agent request. Entries of this agent are also kept in its local state, and accepted
+    /// while there is no leader. Registrations of applications are marked as such.
     pub(crate) async fn write_as(&self, owner: Owner, mut command: Command) -> Result<Written, Failure> {
         if owner != Owner::Agent
             && let Command::Register(registration) = &mut command
@@ -129,7 +129,7 @@ impl Call<'_> {
         Ok(Written::Registry)
     }
 
-    /// Whose permissions the local state writes with.
+    /// The token with whose permissions the local state writes.
     pub(crate) fn writer(&self) -> Writer {
         self.token.as_ref().map_or(Writer::Client, |token| Writer::Token(token.reveal().clone()))
     }
@@ -183,11 +183,11 @@ impl Call<'_> {
 pub(crate) struct Scope {
     pub(crate) node: Node,
     pub(crate) update: NodeUpdate,
-    /// Who keeps what the request registers.
+    /// The owner of the entries that the request registers.
     pub(crate) owner: Owner,
 }
 
-/// Who keeps a service or a check registered.
+/// The party that keeps a service or a check registered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Owner {
     /// This agent, in its local state.

@@ -16,7 +16,7 @@ use tracing::debug;
 
 /// How long a rejected connection may stay open.
 const REFUSED_MAX: Duration = Duration::from_millis(500);
-/// The most rejected connections that stay open at a time.
+/// The maximum number of rejected connections that stay open at a time.
 static REFUSED: Semaphore = Semaphore::const_new(64);
 
 /// The unread part of a request body.

@@ -10,7 +10,7 @@ use futures_util::Stream;
 use hyper::body::{Body, Frame, SizeHint};
 use tokio::sync::mpsc;
 
-/// The most pieces that wait for the connection.
+/// The maximum number of pieces that wait for the connection.
 const PIECES_MAX: usize = 16;
 
 /// The body of a response.

@@ -1,7 +1,7 @@
-//! Encoded answers, shared by all readers of the same query.
+//! Encoded responses, shared by all readers of the same query.
 //!
-//! An answer depends only on the query, the caller's permissions and the [`AnswerAge`] of the state. So thousands of readers
-//! that wake together need one encoding. The cache is bounded by entries and bytes.
+//! A response depends only on the query, the caller's permissions and the [`AnswerAge`] of the state. So thousands of
+//! readers that wake together need one encoding. The cache is bounded by entries and bytes.
 
 use std::convert::Infallible;
 use std::hash::{BuildHasher as _, Hash, RandomState};
@@ -34,13 +34,13 @@ impl Default for ResponseCache {
     }
 }
 
-/// The latest answer to one query. The lock is held while it is encoded, so that it is encoded once.
+/// The latest response to one query. The lock is held while it is encoded, so that it is encoded once.
 #[derive(Default)]
 struct Entry {
     latest: Mutex<Option<(AnswerAge, SharedAnswer)>>,
 }
 
-/// An answer for all callers with the same permissions, which are part of the key.
+/// A response for all callers with the same permissions, which are part of the key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct SharedAnswer {
     pub(crate) body: Bytes,
@@ -48,7 +48,7 @@ pub(crate) struct SharedAnswer {
     pub(crate) left_out: bool,
 }
 
-/// The age of an answer: the generation of states, which a restore increments, and the index in it.
+/// The age of a response: the generation of states, which a restore increments, and the index in it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct AnswerAge {
     pub(crate) restore_generation: u64,
@@ -66,18 +66,18 @@ impl ResponseCache {
         was_asked
     }
 
-    /// Frees all answers.
+    /// Frees all responses.
     pub(crate) fn clear(&self) {
         self.responses.clear();
     }
 
-    /// The answer to a query at an age; encodes it if it is not in the cache.
+    /// The response to a query at an age; encodes it if it is not in the cache.
     pub(crate) fn get(&self, question: &str, age: AnswerAge, encode: impl FnOnce() -> SharedAnswer) -> SharedAnswer {
         let Ok((entry, _)) = self.responses.get_or_insert_with(question, || Ok::<_, Infallible>(Default::default()));
         let mut latest = entry.latest.lock();
         match &*latest {
             Some((at, body)) if *at == age => return body.clone(),
-            // A reader of an older state must not replace a newer answer.
+            // A reader of an older state must not replace a newer response.
             Some((at, _)) if *at > age => return encode(),
             _ => {}
         }

@@ -76,7 +76,7 @@ pub(crate) const fn schema_of<T: JsonSchema>() -> Body {
     Body::Json(|generator| generator.subschema_for::<T>())
 }
 
-/// The same for a body that may be missing.
+/// An optional body with the schema of a type.
 pub(crate) const fn maybe<T: JsonSchema>() -> Body {
     Body::Maybe(|generator| generator.subschema_for::<T>())
 }
@@ -116,24 +116,24 @@ pub(crate) const EVERY: &[Parameter] = &[
 
 /// The parameters of every read of the registry.
 pub(crate) const READ: &[Parameter] = &[
-    parameter("index", "Wait until the answer is newer than this index (blocking query)", Value::Number),
+    parameter("index", "Wait until the response is newer than this index (blocking query)", Value::Number),
     parameter("wait", "The longest wait, for example 30s; default 5m, at most 10m", Value::Duration),
-    parameter("stale", "Accept an answer from any server", Value::Flag),
-    parameter("consistent", "Confirm leadership with a quorum before answering", Value::Flag),
-    parameter("cached", "Accept an answer from a cache", Value::Flag),
-    parameter("max_stale", "The largest accepted age of a stale answer", Value::Duration),
+    parameter("stale", "Accept a response from any server", Value::Flag),
+    parameter("consistent", "Confirm leadership with a quorum before responding", Value::Flag),
+    parameter("cached", "Accept a response from a cache", Value::Flag),
+    parameter("max_stale", "The maximum accepted age of a stale response", Value::Duration),
 ];
 
 /// The consistency of a read that does not wait.
 pub(crate) const MODES: &[Parameter] = &[
-    parameter("stale", "Accept an answer from any server", Value::Flag),
-    parameter("consistent", "Confirm leadership with a quorum before answering", Value::Flag),
+    parameter("stale", "Accept a response from any server", Value::Flag),
+    parameter("consistent", "Confirm leadership with a quorum before responding", Value::Flag),
 ];
 
 /// The parameters of a prepared query's execution.
 pub(crate) const RUN: &[Parameter] = &[
     parameter("near", "Sort by distance from this node", Value::Text),
-    parameter("limit", "The most instances to return", Value::Number),
+    parameter("limit", "The maximum number of instances to return", Value::Number),
     parameter("connect", "Return the mesh proxies of the service", Value::Flag),
 ];
 

@@ -1,4 +1,4 @@
-//! Selects the rows of an answer: names, tags, node metadata, permissions and filter expressions.
+//! Selects the rows of a response: names, tags, node metadata, permissions and filter expressions.
 
 use std::sync::Arc;
 
@@ -81,12 +81,12 @@ pub(crate) fn service_topics(name: &ServiceName, connect: bool) -> Vec<Topic> {
     topics
 }
 
-/// The index of these rows.
+/// The index of the rows of a service, or of its mesh proxies.
 pub(crate) fn service_index(registry: &Registry, name: &ServiceName, connect: bool) -> Index {
     if connect { registry.mesh_index(name) } else { registry.service_index(name) }
 }
 
-/// These rows.
+/// The rows of a service, or of its mesh proxies.
 pub(crate) fn service_rows<'a>(
     registry: &'a Registry,
     name: &'a ServiceName,

@@ -36,29 +36,30 @@ mod tests;
 
 /// How long a client may take to send the headers of a request once they have begun.
 const HEADER_MAX: Duration = Duration::from_secs(120);
-/// TCP keepalive finds the clients that are gone without a word: the idle time before a probe, and between two probes.
+/// TCP keepalive finds the clients that vanished without closing the connection: the idle time before a probe, and
+/// between two probes.
 const PROBE_AFTER: Duration = Duration::from_secs(60);
 const PROBE_INTERVAL: Duration = Duration::from_secs(15);
 /// How long a TLS handshake may take.
 const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
 /// How long open requests may take when the node stops.
 const DRAIN_MAX: Duration = Duration::from_secs(5);
-/// How long encoded answers are kept.
+/// How long encoded responses are kept.
 const CACHE_LIFE: Duration = Duration::from_secs(10);
 /// The first bytes of an HTTP/2 connection; no HTTP/1 method begins with them.
 const PREFACE_START: &[u8; 4] = b"PRI ";
 /// The pause before a connection with fewer bytes is checked again.
 const PREFACE_PAUSE: Duration = Duration::from_millis(5);
-/// The most concurrent requests on an HTTP/2 connection, blocking queries included.
+/// The maximum number of concurrent requests on an HTTP/2 connection, blocking queries included.
 const STREAMS_MAX: u32 = 1024;
 /// The largest header list of an HTTP/2 request, in bytes.
 const HEADER_LIST_MAX: u32 = 16 * 1024;
 /// HTTP/2 flow control windows, in bytes: per stream, and per connection.
 const STREAM_WINDOW: u32 = 64 * 1024;
 const CONNECTION_WINDOW: u32 = 1024 * 1024;
-/// The most response bytes buffered for a slow HTTP/2 stream.
+/// The maximum number of response bytes buffered for a slow HTTP/2 stream.
 const SEND_BUFFER_MAX: usize = 256 * 1024;
-/// HTTP/2 keepalive: the idle time before a ping, and the time for its answer.
+/// HTTP/2 keepalive: the idle time before a ping, and the time for its response.
 const PING_INTERVAL: Duration = Duration::from_secs(60);
 const PING_TIMEOUT: Duration = Duration::from_secs(20);
 /// All connections over Unix sockets count as this client address.
@@ -128,11 +129,11 @@ pub async fn serve(api: Arc<Api>, listeners: Vec<HttpListener>, stop: Cancellati
     drop(listeners);
     connections.close();
     if tokio::time::timeout(DRAIN_MAX, connections.wait()).await.is_err() {
-        warn!(left = connections.len(), "stopped before all open requests were answered");
+        warn!(left = connections.len(), "stopped before all open requests completed");
     }
 }
 
-/// Frees the answers of readers that are gone. The others pay one more encoding.
+/// Clears the caches periodically, so that an idle node frees their memory. Active readers pay one more encoding.
 async fn clear_caches(api: &Api) {
     loop {
         tokio::time::sleep(CACHE_LIFE).await;
@@ -250,7 +251,7 @@ async fn over_unix(api: Arc<Api>, stream: UnixStream, place: ConnectionPermit, s
     drop(place);
 }
 
-/// Sets the options of a socket. Requests are answered without them, too.
+/// Sets the options of a socket. Requests are served even if this fails.
 fn configure(stream: &TcpStream) {
     let probes = TcpKeepalive::new().with_time(PROBE_AFTER).with_interval(PROBE_INTERVAL);
     let set = stream.set_nodelay(true).and_then(|()| SockRef::from(stream).set_tcp_keepalive(&probes));
@@ -301,7 +302,7 @@ where
     one_by_one(stream, api.limits.load().header_bytes_max, answer, stop).await
 }
 
-/// Answers the requests of an HTTP/1.1 connection one after the other, for as long as the client keeps it open.
+/// Responds to the requests of an HTTP/1.1 connection one after the other, for as long as the client keeps it open.
 async fn one_by_one<S, A>(
     stream: S,
     header_bytes_max: usize,

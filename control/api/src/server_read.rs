@@ -1,7 +1,7 @@
-//! On a client agent without a copy of the registry: has a server answer a read.
+//! On a client agent without a copy of the registry: forwards reads to a server.
 //!
-//! A blocked read goes on at another server when its own one fails. While no server answers, reads that may be old
-//! (`?cached`, `?stale`) get the last answer with its age; others wait, and fail in the end.
+//! A blocked read goes on at another server when its own one fails. While no server responds, reads that may be old
+//! (`?cached`, `?stale`) get the last response with its age; others wait, and fail in the end.
 
 use std::time::{Duration, Instant};
 
@@ -18,19 +18,19 @@ use crate::request::Call;
 
 /// The pause between two attempts.
 const RETRY: Duration = Duration::from_millis(50);
-/// How long a server is looked for before the last answer is given.
+/// How long a server is looked for before the last response is given.
 const LAST_ANSWER_AFTER: Duration = Duration::from_millis(500);
 /// How long a server is looked for otherwise, after the wait of a blocked read.
 const SERVER_WAIT: Duration = Duration::from_secs(7);
 /// How long a server may take beyond the wait of a blocked read.
 const ANSWER_MAX: Duration = Duration::from_secs(30);
-/// Parameters on which the answer does not depend.
+/// Parameters on which the response does not depend.
 const PASSING: [&str; 8] = ["index", "wait", "token", "cached", "stale", "consistent", "leader", "max_stale"];
 const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
 
-/// Has a server answer a read. `target` is the path and the query as received.
+/// Forwards a read to a server. `target` is the path and the query as received.
 pub(crate) async fn read(call: &Call<'_>, target: &str) -> Result<Response, Failure> {
-    // A server refuses what is wrong with them.
+    // The server rejects invalid options.
     let options = ReadOptions::from_params(&call.params).unwrap_or_default();
     let blocks = options.index.filter(|index| index.0 > 0).is_some();
     let wait = if blocks { call.api.limits.load().wait(options.wait, fastrand::u64(..)) } else { Duration::ZERO };
@@ -67,7 +67,7 @@ pub(crate) async fn read(call: &Call<'_>, target: &str) -> Result<Response, Fail
             Err(callboard_cluster::Error::NoLeader) => {}
             Err(error) => return Err(error.into()),
         }
-        // A server that failed after a long wait is the first of a new outage.
+        // If a request fails after a long wait, the outage began at the failure, not at the start of the request.
         let since = if asked.elapsed() > Duration::from_secs(1) { Instant::now() } else { asked };
         let since = *failing_since.get_or_insert(since);
         if begun.elapsed() >= wait {
@@ -108,7 +108,7 @@ fn request(call: &Call<'_>, target: &str) -> Result<Request<bytes::Bytes>, Failu
         .map_err(|error| Failure::BadRequest(format!("the request cannot be passed to a server: {error}")))
 }
 
-/// What the answer depends on.
+/// The cache key: everything that the response depends on.
 fn question(call: &Call<'_>) -> Question {
     let mut parameters: Vec<&str> = call
         .query
@@ -129,7 +129,7 @@ fn with_wait(target: &str, left: Duration) -> String {
     format!("{path}?{}", parameters.join("&"))
 }
 
-/// An earlier answer, marked with its age.
+/// An earlier response, marked with its age.
 fn old(last: LastAnswer, options: &ReadOptions) -> Response {
     let age = last.at.elapsed();
     let mut response = reply::bytes(last.body);

@@ -1,14 +1,14 @@
-//! Lets blocking queries answer a few at a time.
+//! Lets blocking queries respond a few at a time.
 //!
 //! Thousands wake together, and each may encode and send hundreds of kilobytes. If all were ready to run at once, the
 //! heartbeats of the cluster would wait behind them for seconds, and it would lose its leader.
 
 use tokio::sync::Semaphore;
 
-/// The most answers that are ready to run.
+/// The maximum number of responses that are ready to run.
 const READY_MAX: usize = 32;
 
-/// The queue of answers.
+/// The queue of responses.
 pub(crate) struct Turns(Semaphore);
 
 impl Default for Turns {
@@ -18,7 +18,7 @@ impl Default for Turns {
 }
 
 impl Turns {
-    /// Waits behind earlier answers and all other work. The turn lasts until the caller waits again.
+    /// Waits behind earlier responses and all other work. The turn lasts until the caller waits again.
     pub(crate) async fn wait(&self) {
         // The semaphore is never closed.
         let _place = self.0.acquire().await;

@@ -1,4 +1,4 @@
-//! Access control as the cluster needs it: what a server checks before it answers a client agent.
+//! Access control as the cluster needs it: what a server checks before it responds to a client agent.
 //!
 //! The HTTP API implements it, because it knows the rights that each request needs.
 
@@ -24,11 +24,11 @@ pub struct Agent {
 /// The response to a request of an agent's client.
 pub type AgentResponse<'a> = Pin<Box<dyn Future<Output = Response<Bytes>> + Send + 'a>>;
 
-/// Answers a question about a DNS name that a client sent to an agent, from a state of the registry. Fails when the question
-/// cannot be decoded.
+/// Responds to a lookup of a DNS name that a client sent to an agent, from a state of the registry. Fails when the
+/// lookup cannot be decoded.
 pub type NameLookup = Box<dyn Fn(Arc<Registry>, &Agent, &[u8]) -> Result<Vec<u8>, String> + Send + Sync>;
 
-/// Answers a gRPC stream that a client opened at an agent.
+/// Responds to a gRPC stream that a client opened at an agent.
 pub type StreamHandler =
     Box<dyn Fn(Request<Incoming>) -> Pin<Box<dyn Future<Output = Response<tonic::body::Body>> + Send>> + Send + Sync>;
 
@@ -41,6 +41,6 @@ pub trait AccessControl: Send + Sync {
     /// # Errors
     /// Names the missing permission.
     fn permit(&self, agent: &Agent, commands: &[Command]) -> Result<(), String>;
-    /// Answers an HTTP request that a client sent to an agent.
+    /// Responds to an HTTP request that a client sent to an agent.
     fn answer(&self, agent: Agent, request: Request<Incoming>) -> AgentResponse<'_>;
 }

@@ -1,4 +1,5 @@
-//! What a client agent has the leader decide: requests of its own clients, and the access control settings.
+//! Requests that a client agent sends to servers: those of its own clients, and the query for the access control
+//! settings.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -21,7 +22,7 @@ const CONNECT_MAX: Duration = Duration::from_secs(2);
 const RULES_MAX: Duration = Duration::from_secs(2);
 
 impl Cluster {
-    /// Opens a connection to a server, for requests of clients that do not end.
+    /// Opens a connection to a server, for the streaming requests of clients.
     ///
     /// # Errors
     /// [`Error::NoLeader`] if no server can be reached.
@@ -51,7 +52,7 @@ impl Cluster {
     /// The leader's access control settings; `None` if it runs release 0.3.0, which does not tell them.
     ///
     /// # Errors
-    /// [`Error::NoLeader`] when no other node leads, or [`Error::Forwarded`] when it does not answer.
+    /// [`Error::NoLeader`] when no other node leads, or [`Error::Forwarded`] when it does not respond.
     pub async fn leader_access_rules(&self) -> Result<Option<AccessRules>, Error> {
         let to = self.forwarder.remote_leader().ok_or(Error::NoLeader)?;
         let client = &self.forwarder.client;
@@ -62,7 +63,7 @@ impl Cluster {
         }
     }
 
-    /// Has the leader answer an HTTP request. When this returns, this node shows the effect.
+    /// Has the leader respond to an HTTP request. When this returns, this node shows the effect.
     ///
     /// # Errors
     /// [`Error::NoLeader`] if the request was not sent; for other errors it may have taken effect.
@@ -74,7 +75,7 @@ impl Cluster {
                 let call = client.request(leader.address, Lane::General, request.clone(), RESPONSE_MAX);
                 match self.forwarder.while_leading(leader, call).await {
                     Ok(mut response) => {
-                        // Without the index, the other node was not ready to answer, and nothing happened.
+                        // Without the index, the other node was not ready to respond, and nothing happened.
                         let index = response.headers_mut().remove(LOG_INDEX);
                         if let Some(index) = index.and_then(|index| index.to_str().ok()?.parse().ok()) {
                             self.forwarder.wait_applied(index).await?;

@@ -14,13 +14,13 @@ use crate::error::Error;
 use crate::leader_forwarding::Forwarder;
 use crate::{log_entry, machine};
 
-/// The most commands in one entry.
+/// The maximum number of commands in one entry.
 const BATCH_MAX: usize = 512;
 /// The largest entry of several commands, in bytes. A single command is limited by the log only.
 const ENTRY_MAX: usize = 2 << 20;
-/// The most entries in flight in a cluster.
+/// The maximum number of entries in flight in a cluster.
 const IN_FLIGHT_MAX: usize = 4;
-/// The most commands that wait for a batch; further senders wait for room.
+/// The maximum number of commands that wait for a batch; further senders wait for room.
 pub(crate) const QUEUE_MAX: usize = 4096;
 
 /// A command and the receiver of its outcome.
@@ -33,7 +33,7 @@ pub(crate) struct Proposal {
 
 /// Proposes commands until every sender is dropped.
 pub(crate) async fn run(forwarder: Forwarder, mut queue: mpsc::Receiver<Proposal>) {
-    // In this task: a task for each entry would wake another thread.
+    // The writes are polled in this task: a task for each entry would wake another thread.
     let mut in_flight = FuturesUnordered::new();
     let mut is_busy = false;
     loop {
@@ -107,5 +107,5 @@ async fn propose(
 ) -> Result<Vec<Outcome>, Error> {
     let write = forwarder.write(entry, batch, token).await?;
     let outcomes = machine::decode_outcomes(&write.answer);
-    outcomes.map_err(|error| Error::Forwarded(format!("malformed answer of the registry: {error}").into()))
+    outcomes.map_err(|error| Error::Forwarded(format!("malformed response of the registry: {error}").into()))
 }

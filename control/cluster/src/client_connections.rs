@@ -19,7 +19,8 @@ struct Counts {
     apart: usize,
 }
 
-/// Marks a response that takes its connection for good, which must not cost the client one of its ordinary connections.
+/// Marks a response that occupies its connection indefinitely. It does not count against the client's ordinary
+/// connections.
 #[derive(Clone, Copy)]
 pub struct CountedApart;
 

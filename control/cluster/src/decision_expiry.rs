@@ -16,7 +16,7 @@ use crate::handle::Cluster;
 
 /// The pause after a failed write.
 const RETRY: Duration = Duration::from_secs(1);
-/// The pause while nothing is gone.
+/// The pause while no decision waits to expire.
 const IDLE: Duration = Duration::from_secs(3600);
 /// The maximum number of commands in one write.
 const BATCH_MAX: usize = 256;

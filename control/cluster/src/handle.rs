@@ -43,7 +43,7 @@ pub struct Cluster {
     pub(crate) shared: Arc<Shared>,
 }
 
-/// What all clones of the handle share besides the registry.
+/// The state that all clones of the handle share besides the registry.
 pub(crate) struct Shared {
     pub(crate) local: MemberInfo,
     pub(crate) tokens: SharedTokens,
@@ -69,7 +69,8 @@ pub struct View {
 }
 
 impl Cluster {
-    /// Writes. When this returns, the write is on disk at a quorum, and every later read on this node shows it.
+    /// Writes a command. When this returns, the write is on disk at a quorum, and every later read on this node shows
+    /// it.
     ///
     /// # Errors
     /// See [`Error`] for whether the write took effect.
@@ -85,8 +86,8 @@ impl Cluster {
         self.propose_with(Some(caller).filter(|_| self.is_agent()), command).await
     }
 
-    /// Writes what this node has decided from its memory as leader, such as an expiry. The commands are never forwarded:
-    /// another leader may have promised otherwise since.
+    /// Writes what this node has decided from its memory as leader, such as an expiry. The commands are never
+    /// forwarded: another leader may have renewed the TTL in the meantime.
     pub async fn propose_as_leader(&self, commands: &[Command]) -> Result<(), Error> {
         let Leader::Local(term) = self.forwarder.leader() else { return Err(Error::NoLeader) };
         let entry = log_entry::encode(commands).expect("commands are plain data and always encode");
@@ -256,7 +257,7 @@ impl Cluster {
         self.gossip.statement(self.node_id()).map(|statement| statement.cluster).unwrap_or_default()
     }
 
-    /// What this node states about itself to the other members.
+    /// This node's description of itself, as other members see it.
     #[must_use]
     pub fn local_member(&self) -> &MemberInfo {
         &self.shared.local
@@ -277,7 +278,8 @@ impl Cluster {
     /// The leader's address as `host:port`; empty while no leader is known.
     #[must_use]
     pub fn leader_address(&self) -> String {
-        // Answers of a quorum may be late on a busy machine: a leader that lost its quorum has no `leader` in its status.
+        // Responses of a quorum may be late on a busy machine: a leader that lost its quorum has no `leader` in its
+        // status.
         let (known, _) = self.forwarder.last_contact();
         let status = self.status.borrow();
         let leader = status.leader.as_ref().filter(|_| known || status.role == Role::Leader);

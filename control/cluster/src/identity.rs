@@ -13,12 +13,12 @@ use callboard_registry::{NodeUpdate, Registration};
 pub const VERSION: &str = "1.22.0";
 /// The service under which control nodes are registered.
 pub const CONSUL_SERVICE: &str = "consul";
-/// Output of the `serfHealth` check of a member that answers.
+/// Output of the `serfHealth` check of a member that responds.
 pub const ALIVE: &str = "Agent alive and reachable";
-/// Output of the `serfHealth` check of a member that does not.
+/// Output of the `serfHealth` check of a member that does not respond.
 pub const NOT_LIVE: &str = "Agent not live or unreachable";
 
-/// What the API shows about this node.
+/// The identity of this node, as the API shows it.
 #[derive(Debug)]
 pub struct Identity {
     /// The name of the node.
@@ -156,7 +156,7 @@ pub fn alive_check(node: &NodeName) -> NewCheck {
     NewCheck { check, status_given: true }
 }
 
-/// The id of the check that shows whether a member answers.
+/// The id of the check that shows whether a member responds.
 #[must_use]
 pub fn serf_health() -> CheckId {
     CheckId::parse(SERF_HEALTH).unwrap_or_default()

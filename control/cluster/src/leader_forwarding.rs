@@ -1,9 +1,9 @@
 //! Writes and leader requests: executed directly if this node leads, else forwarded to the leader, by one hop.
 //!
-//! While no leader is known, or the supposed one does not lead, a request is retried for a limited time. A request does not
-//! wait for a leader that another one has replaced. Whether a write took effect whose response is missing shows the log of
-//! the next leader: only a write that is not in it is repeated. After forwarding, this node waits until it has applied the
-//! resulting log entries, so that a client reads its own writes.
+//! While no leader is known, or the supposed one does not lead, a request is retried for a limited time. A request does
+//! not wait for a leader that another one has replaced. If the response to a write is lost, the log of the next leader
+//! shows whether it took effect: only a write that is not in it is repeated. After forwarding, this node waits until it
+//! has applied the resulting log entries, so that a client reads its own writes.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -31,7 +31,7 @@ const RETRY: Duration = Duration::from_millis(50);
 const FORWARD_MAX: Duration = Duration::from_secs(10);
 /// How long the leader may take to confirm that it leads.
 const CONFIRM_MAX: Duration = Duration::from_secs(2);
-/// How long a leader waits for a quorum that stopped answering.
+/// How long a leader waits for a quorum that stopped responding.
 const QUORUM_RETURN_MAX: Duration = Duration::from_secs(2);
 /// How long this node waits until it has applied the entries of a forwarded request.
 const APPLY_MAX: Duration = Duration::from_secs(10);
@@ -89,9 +89,9 @@ enum Attempt {
     Failed(Error),
     /// The write may have taken effect, or may still do so.
     Unknown {
-        /// The term of the leader that had it.
+        /// The term of the leader that received the write.
         term: u64,
-        /// Whether that leader accepts it in no later term.
+        /// Whether that leader is certain to refuse the write in a later term.
         bound: bool,
         reason: String,
     },
@@ -145,7 +145,7 @@ impl Forwarder {
         address.map_or(Leader::Unknown, |address| Leader::Remote(RemoteLeader { address, term: now.term }))
     }
 
-    /// The identity of the leader, from the source by which [`Self::while_leading`] gives up.
+    /// The identity of the leader, from the same channel that [`Self::while_leading`] watches.
     pub(crate) fn leader_id(&self) -> Option<u64> {
         self.leadership.borrow().leader.as_ref().map(|leader| leader.id)
     }
@@ -164,8 +164,8 @@ impl Forwarder {
         }
     }
 
-    /// Whether a leader is known, and the time since the last contact with it. A leader is in contact with itself as long
-    /// as a quorum answers.
+    /// Whether a leader is known, and the time since the last contact with it. A leader is in contact with itself as
+    /// long as a quorum responds.
     pub(crate) fn last_contact(&self) -> (bool, Duration) {
         let status = self.status.borrow();
         if status.role == Role::Leader && status.is_only_voter() {
@@ -241,8 +241,8 @@ impl Forwarder {
         }
     }
 
-    /// Writes an entry as the leader of a term. Returns [`callboard_consensus::Error::OutcomeUnknown`] when another term has
-    /// begun, or no quorum has answered for a while.
+    /// Writes an entry as the leader of a term. Returns [`callboard_consensus::Error::OutcomeUnknown`] when another
+    /// term has begun, or no quorum has responded for a while.
     pub(crate) async fn propose(
         &self,
         entry: Vec<u8>,
@@ -312,8 +312,8 @@ impl Forwarder {
         }
     }
 
-    /// Finds out whether a write took effect that the leader of a term had. What a later leader has not committed after its
-    /// own first entry, no leader will commit.
+    /// Finds out whether a write that was sent to the leader of a term took effect. If it is not committed once a later
+    /// leader has committed its first entry, it never will be.
     async fn settle(&self, mut pending: PendingWrite, term: u64) -> Effect {
         if self.feed.is_some() {
             // This node does not see the log.
@@ -384,7 +384,8 @@ impl Forwarder {
         Ok(())
     }
 
-    /// Whether this node soon has applied the log up to an index, whose effect an agent has seen at another server.
+    /// Waits briefly until this node has applied a log index that a client agent has seen at another server. Returns
+    /// whether it has.
     pub(crate) async fn catches_up(&self, index: u64) -> bool {
         matches!(tokio::time::timeout(CATCH_UP_MAX, self.wait_applied(index)).await, Ok(Ok(())))
     }
@@ -406,7 +407,7 @@ impl Forwarder {
 
 /// Why another node did not execute a request.
 enum Failure {
-    /// It can be repeated.
+    /// The request had no effect and can be retried.
     NothingHappened,
     /// The request may have taken effect, or may still do so.
     Unknown(String),

@@ -142,8 +142,8 @@ impl Cluster {
         let result = match request {
             LeaderRequest::RenewSession { id } => {
                 let exists = memory.sessions.ok_or_else(missing)?.renew_session(&id);
-                // The holder of a lock relies on the answer. A later leader starts the TTL again, but one that has replaced
-                // this node already would not know of the renewal.
+                // The holder of a lock relies on the response. A later leader starts the TTL again, but one that has
+                // replaced this node already would not know of the renewal.
                 if !self.is_sole_leader() {
                     let confirmed = self.forwarder.raft.read_barrier(ReadGuarantee::Lease.into()).await;
                     confirmed.map_err(|error| RequestError::Retry(error.to_string()))?;

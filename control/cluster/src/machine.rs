@@ -48,7 +48,7 @@ pub(crate) fn decode_outcomes(answer: &[u8]) -> postcard::Result<Vec<Outcome>> {
     postcard::from_bytes(answer)
 }
 
-/// The commands of a committed entry; none if its bytes are no entry.
+/// The commands of a committed entry; none if its bytes are malformed.
 fn read(entry: &Committed<'_>, own: &WriteOutcomes) -> Result<Vec<Command>> {
     // An entry that names a release may differ from what this node proposed: the leader converts mesh writes.
     if let Some(batch) = own.take_commands(entry.data).filter(|_| !log_entry::names_release(entry.data)) {

@@ -47,12 +47,12 @@ fn report_leader(cluster: &Cluster, members: &MemberList, before: &Leadership, n
     let id = cluster.node_id();
     let lost = now.role == Role::Candidate && now.term == before.term && before.role == Role::Leader;
     if lost && hanging_log::hangs(cluster) {
-        warn!("this node no longer leads, and answers no request that needs a leader until its disk works again");
+        warn!("this node no longer leads, and serves no request that needs a leader until its disk works again");
         return;
     }
     if lost {
         let missing = missing(members, &cluster.status().voters, id);
-        warn!(missing, "lost contact with a quorum of the voters; refusing writes until they answer");
+        warn!(missing, "lost contact with a quorum of the voters; refusing writes until they respond");
         return;
     }
     let leader = |view: &Leadership| view.leader.as_ref().map(|leader| leader.id);
@@ -68,7 +68,7 @@ fn report_leader(cluster: &Cluster, members: &MemberList, before: &Leadership, n
             info!(leader = name(members, leader), address, term = now.term, "another node leads the cluster");
         }
         (None, Some(leader)) => {
-            info!(leader = name(members, leader), "the leader stopped answering or resigned; waiting for an election");
+            info!(leader = name(members, leader), "the leader stopped responding or resigned; waiting for an election");
         }
         (None, None) => {}
     }

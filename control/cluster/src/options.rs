@@ -1,4 +1,4 @@
-//! What a node is started with.
+//! The options for starting a node.
 
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -15,11 +15,11 @@ use crate::sockets::Listener;
 /// How a node without a Raft log becomes part of a cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum BootstrapMode {
-    /// It starts a cluster alone; others may join later.
+    /// The node starts a cluster alone; others may join later.
     Alone,
-    /// It starts a cluster with this number of servers, itself included, as soon as they know each other.
+    /// The node starts a cluster with this number of servers, itself included, as soon as they know each other.
     Expect(u32),
-    /// It joins an existing cluster.
+    /// The node joins an existing cluster.
     Join,
 }
 
@@ -31,7 +31,7 @@ pub struct Network {
     pub gossip: GossipSockets,
     /// Certificates for internal requests; without them, requests are not encrypted.
     pub tls: Option<RpcTls>,
-    /// The most connections of one address to the port for internal requests.
+    /// The maximum number of connections of one address to the port for internal requests.
     pub connections_per_address: usize,
     /// The keys of gossip.
     pub keyring: Keyring,
@@ -47,15 +47,15 @@ pub struct Network {
     pub wan_port: u16,
     /// Whether the node becomes a voter.
     pub server: bool,
-    /// Whether the node keeps no copy of the registry and has servers answer. Not for servers.
+    /// Whether the node keeps no copy of the registry and forwards reads to servers. Not for servers.
     pub observer: bool,
     /// The settings of gossip.
     pub gossip_options: GossipOptions,
 }
 
-/// What a node is started with.
+/// The options for starting a node.
 pub struct ClusterOptions {
-    /// The folder of log and checkpoints; `None` keeps everything in memory.
+    /// The directory of log and checkpoints; `None` keeps everything in memory.
     pub data_dir: Option<PathBuf>,
     /// The settings of the Raft log, as far as the other fields do not decide them.
     pub consensus: callboard_consensus::Options,

@@ -1,8 +1,10 @@
-//! Notices a server whose data folder is older than what the server acknowledged, because it was restored from a copy.
+//! Notices a server whose data directory is older than what the server acknowledged, because it was restored from a
+//! copy.
 //!
-//! Such a server could vote for a leader that lacks acknowledged writes. Each member therefore states up to which log entry
-//! it keeps everything, and the others remember that. Every Raft message names the last entry of its sender, and what the
-//! sender remembers of its receiver. A server that finds itself outdated stops; its next start is that of a new server.
+//! Such a server could vote for a leader that lacks acknowledged writes. Each member therefore states up to which log
+//! entry it keeps everything, and the others remember that. Every Raft message names the last entry of its sender, and
+//! what the sender remembers of its receiver. A server that finds itself outdated stops; it next starts as a new
+//! server.
 
 use std::time::Duration;
 
@@ -42,7 +44,7 @@ impl Cluster {
         let own = self.forwarder.raft.last_index();
         if !is_repairing && is_outdated(own, parties.receiver_kept) {
             let reason = format!(
-                "the data folder ends at log entry {own}, but this server has already acknowledged entry {}; the folder was \
+                "the data directory ends at log entry {own}, but this server has already acknowledged entry {}; it was \
                  probably restored from a copy. The next start joins the cluster as a new server",
                 parties.receiver_kept
             );
@@ -71,8 +73,8 @@ impl Cluster {
     }
 }
 
-/// Whether data that ends at an entry lacks entries that were kept earlier. Data without an end is that of a node which is
-/// starting.
+/// Whether data that ends at an entry lacks entries that were kept earlier. A node that is still starting reports no
+/// last entry.
 fn is_outdated(last: u64, kept: u64) -> bool {
     last != 0 && last < kept
 }

@@ -1,11 +1,11 @@
-//! Files and folders with secrets: only their owner can read them.
+//! Files and directories with secrets: only their owner can read them.
 
 use std::fs::{self, File, Permissions};
 use std::io::{self, Write};
 use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
 use std::path::Path;
 
-/// The files of a data folder, by name; those of the Raft log by their beginning.
+/// The files of a data directory, by name; those of the Raft log by their prefix.
 const OWN: [&str; 11] = [
     "log.redb",
     "lock",
@@ -20,9 +20,9 @@ const OWN: [&str; 11] = [
     "local-state",
 ];
 const OWN_PREFIX: &str = "state-";
-/// The endings of the files `log-*` of the Raft log.
+/// The extensions of the files `log-*` of the Raft log.
 const LOG_ENDINGS: [&str; 3] = [".wal", ".meta", ".wal.damaged"];
-/// The folder for a log that was set aside, as `callboard-consensus` names it.
+/// The directory for a log that was set aside, as `callboard-consensus` names it.
 const OUTDATED: &str = "outdated";
 
 /// Creates or empties a file that only its owner can read. An existing file with wider permissions loses them first.
@@ -41,7 +41,7 @@ pub fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
     replace_with(path, |to| to.write_all(bytes))
 }
 
-/// As [`replace`], with what a function writes.
+/// As [`replace`], with the content that `write` produces.
 pub fn replace_with<T>(path: &Path, write: impl FnOnce(&mut dyn Write) -> io::Result<T>) -> io::Result<T> {
     let fresh = path.with_extension("new");
     let mut file = io::BufWriter::new(create(&fresh)?);
@@ -65,8 +65,8 @@ pub fn rename(from: &Path, path: &Path) -> io::Result<()> {
     File::open(folder)?.sync_all()
 }
 
-/// Creates a data folder, or takes the permissions of others from the files of an existing one. The folder itself is
-/// restricted as well, unless it contains something else, for example a socket or the log, which others may use.
+/// Creates a data directory, or takes the permissions of others from the files of an existing one. The directory itself
+/// is restricted as well, unless it contains something else, for example a socket or the log, which others may use.
 pub fn secure_data_folder(folder: &Path) -> io::Result<()> {
     fs::create_dir_all(folder)?;
     let mut shared = false;
@@ -85,7 +85,7 @@ pub fn secure_data_folder(folder: &Path) -> io::Result<()> {
         shared |= !own;
     }
     let found = fs::metadata(folder)?.permissions();
-    // The sticky bit marks a folder for all users, such as /tmp.
+    // The sticky bit marks a directory for all users, such as /tmp.
     if shared || found.mode() & 0o1000 != 0 {
         return Ok(());
     }

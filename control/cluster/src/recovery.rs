@@ -1,6 +1,7 @@
 //! Recovery of a cluster that lost its majority for good, by a file that names the servers that remain.
 //!
-//! The file is Consul's `raft/peers.json` in the data folder. It is read at the start, and deleted when it has taken effect.
+//! The file is Consul's `raft/peers.json` in the data directory. It is read at the start, and deleted when it has taken
+//! effect.
 
 use std::path::{Path, PathBuf};
 
@@ -11,7 +12,7 @@ use tracing::warn;
 use crate::identity::node_uuid;
 use crate::machine::RegistryMachine;
 
-/// The file in the data folder.
+/// The file in the data directory.
 const FILE: &str = "raft/peers.json";
 
 /// A server in the file. Files for old releases of Consul contain only addresses.

@@ -29,9 +29,9 @@ pub trait Listener: Send + Sync {
 
 /// Sends and receives datagrams.
 pub trait Datagrams: Send + Sync {
-    /// Sends one, and returns its length.
+    /// Sends a datagram, and returns its length.
     fn send_to<'a>(&'a self, datagram: &'a [u8], to: SocketAddr) -> BoxFuture<'a, io::Result<usize>>;
-    /// The length and the origin of the next one. Dropping the future loses none.
+    /// The length and the origin of the next datagram. Dropping the future loses none.
     fn recv_from<'a>(&'a self, into: &'a mut [u8]) -> BoxFuture<'a, io::Result<(usize, SocketAddr)>>;
 }
 

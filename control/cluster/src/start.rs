@@ -35,7 +35,7 @@ impl Cluster {
     /// passes them to [`RpcServer::serve`].
     ///
     /// # Errors
-    /// When the data folder is in use, unreadable or unwritable; its content is unchanged.
+    /// When the data directory is in use, unreadable or unwritable; its content is unchanged.
     pub async fn start(options: ClusterOptions) -> Result<(Cluster, RpcServer), callboard_consensus::Error> {
         let ClusterOptions { data_dir, consensus, bootstrap, network, leader_wait, raft_multiplier, autopilot, tokens } =
             options;
@@ -52,7 +52,7 @@ impl Cluster {
         let stored = data_dir.as_deref().and_then(Stored::read);
         let feed = network.observer.then(|| Arc::new(Feed::new(data_dir.clone(), stored.as_ref())));
         let options = Options {
-            // Of a log there may be, the identity counts.
+            // If a log exists, its node id takes precedence.
             node_id: stored.as_ref().map(|stored| stored.id).filter(|_| !Raft::has_log(data_dir.as_deref())),
             data_dir,
             address: rpc.to_string(),

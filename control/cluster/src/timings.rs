@@ -43,7 +43,7 @@ impl Timings {
     }
 }
 
-/// What is shown of the operations of one kind.
+/// The statistics of one kind of operation.
 #[derive(Debug, Default)]
 pub struct Reading {
     /// The last interval.
@@ -94,7 +94,7 @@ impl Spread {
     }
 }
 
-/// Every first, second, fourth, … value, so that memory is bounded.
+/// A sample of the values, whose step doubles so that memory is bounded.
 #[derive(Debug, Default)]
 struct Chosen {
     kept: Vec<f32>,

@@ -31,9 +31,9 @@ impl<K> Default for TtlTimers<K> {
 /// The state of a timer when it was renewed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Renewal {
-    /// It was running.
+    /// The timer was running.
     InTime,
-    /// It had fired: the registry may be about to record the expiry.
+    /// The timer had fired: the registry may be about to record the expiry.
     Late,
 }
 

@@ -1,8 +1,8 @@
 //! Wakes blocked readers by topic.
 //!
-//! A reader subscribes first, then reads the registry, and waits if the answer has not changed: no change in between is
-//! lost. A topic has a slot only while it has readers. Publishing only notes which slots to wake; a separate task wakes
-//! them, so that many readers never delay the log.
+//! A reader subscribes first, then reads the registry, and waits if the response has not changed: no change in between
+//! is lost. A topic has a slot only while it has readers. Publishing only notes which slots to wake; a separate task
+//! wakes them, so that many readers never delay the log.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ struct Shared {
     /// Slots to wake, and whether there are any.
     due: Mutex<Vec<Arc<Slot>>>,
     dirty: Notify,
-    /// Remembers one change for the task that follows them all.
+    /// Notifies the one task that follows all changes.
     any: Notify,
     wakeups: AtomicU64,
 }

@@ -22,7 +22,7 @@ type Mark = [u8; MARK_LEN];
 /// A log entry that this node has applied.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct AppliedWrite {
-    /// The state machine's answer.
+    /// The state machine's response.
     pub(crate) answer: Vec<u8>,
     /// The index of the entry in the log.
     pub(crate) log_index: u64,
@@ -31,7 +31,7 @@ pub(crate) struct AppliedWrite {
 /// Whether a write took effect.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Effect {
-    /// It did.
+    /// This node has applied the write.
     Applied(AppliedWrite),
     /// This node has not applied it.
     NotApplied,
@@ -89,7 +89,7 @@ impl WriteOutcomes {
             }
             let Some(mark) = entry.data.last_chunk::<MARK_LEN>() else { continue };
             if let Some(Awaited { applied, .. }) = awaited.remove(mark) {
-                // A receiver that is gone has another response.
+                // A dropped receiver means that the proposer no longer waits.
                 let _ = applied.send(AppliedWrite { answer: answer.clone(), log_index: entry.log_index });
             }
         }
@@ -107,7 +107,7 @@ impl PendingWrite {
         (&mut self.outcome).await.ok()
     }
 
-    /// What is known now.
+    /// The effect as far as it is known, without waiting.
     pub(crate) fn effect(&mut self) -> Effect {
         match self.outcome.try_recv() {
             Ok(applied) => Effect::Applied(applied),

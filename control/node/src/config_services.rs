@@ -1,7 +1,7 @@
 //! Registers the services and checks that configuration files define.
 //!
 //! They become local state at start and after a reload. Entries that vanished from the files are deregistered, also if
-//! they vanished while the node was stopped: the ids are stored in the data folder. Registrations over HTTP are not
+//! they vanished while the node was stopped: the ids are stored in the data directory. Registrations over HTTP are not
 //! touched.
 
 use std::collections::BTreeSet;
@@ -63,7 +63,7 @@ impl OwnedIds {
     }
 }
 
-/// Whether a release without local state ran last on a data folder, by its list of registered ids.
+/// Whether a release without local state ran last on a data directory, by its list of registered ids.
 #[must_use]
 pub fn lacks_local_state(list: &Path) -> bool {
     // An unreadable list is an error of `ConfigServices::open`.

@@ -1,4 +1,4 @@
-//! What a control node does by itself, beside serving the HTTP API and xDS.
+//! The parts of a control node other than the HTTP API and xDS.
 //!
 //! - [`local_state`] keeps what is registered with this agent, and writes it again when the registry has lost it.
 //!   [`config_services`] adds the services of the configuration files.

@@ -27,7 +27,7 @@ use crate::text::printable;
 const LINES_MAX: usize = 1024;
 /// The longest line, in bytes.
 const LINE_MAX: usize = 16 * 1024;
-/// The most subscribers at a time.
+/// The maximum number of subscribers at a time.
 pub const SUBSCRIBERS_MAX: usize = 32;
 
 /// One line of the log.
@@ -100,7 +100,7 @@ impl Default for LogStream {
     }
 }
 
-/// What a subscriber receives.
+/// An item that a subscriber receives.
 #[derive(Debug)]
 pub enum Received {
     /// A line.

@@ -18,7 +18,7 @@ use tracing::warn;
 /// A session expires after this many times its TTL, as with Consul. A renewal may be on its way, and clients configure
 /// half of the time that they need.
 const TTL_FACTOR: u32 = 2;
-/// The most expiries in one log entry.
+/// The maximum number of expiries in one log entry.
 const EXPIRIES_MAX: usize = 512;
 
 /// Limits on sessions.

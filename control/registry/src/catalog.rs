@@ -320,7 +320,7 @@ impl Registry {
         self.service_row(name).into_iter().flat_map(|row| self.members(row))
     }
 
-    /// The same, from the row of the service.
+    /// The instances of a service with their nodes, from the row of the service.
     pub fn members<'a>(&'a self, row: &'a ServiceRow) -> impl Iterator<Item = (&'a Arc<Node>, &'a Arc<Instance>)> {
         row.members.iter().filter_map(|place| Some((self.nodes.get(&place.0)?, self.instances.get(place)?)))
     }
@@ -399,7 +399,7 @@ impl Registry {
         self.table_indexes.checks
     }
 
-    /// The index of a service: the last change that may affect its health answer.
+    /// The index of a service: the last change that may affect its health response.
     #[must_use]
     pub fn service_index(&self, name: &ServiceName) -> Index {
         match self.services.get(&name.folded()) {

@@ -22,10 +22,10 @@ use crate::table::{
 
 /// The first byte: the format of the rest, [`CheckpointV1`].
 const FORMAT: u8 = 6;
-/// The same with readable secrets after it: pairs of accessor and secret. Without such secrets, every release can read the
-/// state.
+/// [`FORMAT`] followed by readable secrets: pairs of accessor and secret. Without such secrets, every release can read
+/// the state.
 const FORMAT_WITH_SECRETS: u8 = 7;
-/// The same with operators' decisions after the secrets. Written only while there are decisions.
+/// [`FORMAT_WITH_SECRETS`] followed by operators' decisions. Written only while there are decisions.
 const FORMAT_WITH_DECISIONS: u8 = 8;
 
 /// Why bytes are not a registry.

@@ -1,4 +1,4 @@
-//! The certificate authority of the mesh: its roots, its settings, and issued serial numbers.
+//! The CA of the mesh: its roots, its settings, and issued serial numbers.
 //!
 //! The private key of the active root is an ordinary row, so that every control node can sign; it is never shown. When
 //! a root is replaced, its key is deleted, and its certificate is kept until the last certificate signed by it has
@@ -93,7 +93,7 @@ impl Registry {
     }
 }
 
-// How it is read.
+// Reads.
 impl Registry {
     /// The root certificates, oldest first.
     pub fn ca_roots(&self) -> impl Iterator<Item = &Arc<CaRoot>> {
@@ -112,7 +112,7 @@ impl Registry {
         &self.connect.trust_domain
     }
 
-    /// The settings of the certificate authority.
+    /// The settings of the CA.
     #[must_use]
     pub fn ca_settings(&self) -> &CaSettings {
         &self.connect.settings

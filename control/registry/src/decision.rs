@@ -1,9 +1,9 @@
 //! Operators' decisions: maintenance and weights that outlast the registrations of an instance or a node.
 //!
-//! A decision takes effect in the rows of the catalog, within the command that registers its subject: as Consul's maintenance
-//! check, and as the weights of the instance. So every read shows it, and none knows about it. An owner compares its
-//! definition with [`Registry::registration`]. Deregistering the maintenance check by its id ends the maintenance, as Consul's
-//! routes expect; no other write does.
+//! A decision takes effect in the rows of the catalog, within the command that registers its subject: as Consul's
+//! maintenance check, and as the weights of the instance. So every read shows it, without special handling. An owner
+//! compares its definition with [`Registry::registration`]. Deregistering the maintenance check by its id ends the
+//! maintenance, as Consul's routes expect; no other write does.
 
 use std::sync::Arc;
 
@@ -159,7 +159,7 @@ impl Registry {
         true
     }
 
-    /// Whether writing a check would put back into use what an operator took out of it.
+    /// Whether writing a check would undo an operator's maintenance.
     pub(crate) fn contradicts_decision(&self, key: &NodeName, check: &Check) -> bool {
         self.is_decided(key, &check.id) && !is_maintenance(check)
     }
@@ -177,7 +177,7 @@ impl Registry {
         self.decision(node, &instance).filter(|row| row.gone.is_none() && row.maintenance.is_some())
     }
 
-    /// Every decision about something that is registered has its effect, and every other one says so.
+    /// Checks that every decision about a registered subject is in effect, and that all others are marked as gone.
     pub(crate) fn verify_decisions(&self) -> Result<(), String> {
         for (place, row) in &self.decisions {
             let shown = self.instances.get(place).filter(|instance| row.is_about(instance));
@@ -242,7 +242,7 @@ fn subject_of(id: &CheckId) -> Option<InstanceId> {
     }
 }
 
-/// Whether a check keeps what its id names out of use, and is not run.
+/// Whether a check is a maintenance check: it keeps the subject that its id names out of use, and is not run.
 fn is_maintenance(check: &Check) -> bool {
     check.status == CheckStatus::Critical
         && check.definition.is_none()

@@ -36,9 +36,9 @@ impl Excerpt {
     /// Decodes the excerpt of a server of any release.
     ///
     /// # Errors
-    /// If the bytes are no excerpt.
+    /// If the bytes are not an excerpt.
     pub fn decode(mut bytes: Vec<u8>) -> postcard::Result<Excerpt> {
-        // An empty list of decisions, which is not read if the server sent one.
+        // Appends an empty list of decisions for servers that send none; it is ignored if the server sent one.
         bytes.push(0);
         postcard::from_bytes(&bytes)
     }

@@ -68,7 +68,7 @@ impl Registry {
         }
         fact(self.tombstones.by_key.len() == self.tombstones.by_index.len(), &|| "tombstones disagree".to_owned())?;
         self.slots.verify()?;
-        fact(self.slots.held() == members, &|| "a slot is held by nobody".to_owned())?;
+        fact(self.slots.held() == members, &|| "a slot has no instance".to_owned())?;
         self.acl.verify(self.index)?;
         self.verify_sessions()?;
         self.verify_decisions()?;

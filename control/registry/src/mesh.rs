@@ -20,7 +20,7 @@ const NETWORK: u32 = 0xf000_0000;
 const NUMBERS_MAX: u32 = (1 << 28) - 2;
 
 impl Registry {
-    /// The instances that accept mesh TLS for a service: proxies, or its own instances.
+    /// The instances that accept mutual TLS for a service: proxies, or its own instances.
     pub fn mesh_service<'a>(
         &'a self,
         name: &ServiceName,

@@ -1,7 +1,7 @@
 //! Writes prepared queries, and resolves their names.
 //!
 //! A query is stored as the JSON that was accepted, and parsed once. Names are unique without regard to case. The name
-//! of a template is a prefix; the longest matching prefix answers, unless a query has the exact name. A query may be
+//! of a template is a prefix; the longest matching prefix applies, unless a query has the exact name. A query may be
 //! bound to a session, whose end deletes it. Queries are executed elsewhere.
 
 use std::sync::Arc;

@@ -12,16 +12,16 @@ use crate::state::Registry;
 /// A row that differs between two states.
 #[derive(Debug)]
 pub enum RowChange<'a, T> {
-    /// It is new.
+    /// The row is new.
     Added(&'a Arc<T>),
-    /// It changed.
+    /// The row changed.
     Updated {
         /// The old row.
         before: &'a Arc<T>,
         /// The new row.
         after: &'a Arc<T>,
     },
-    /// It was removed.
+    /// The row was removed.
     Removed(&'a Arc<T>),
 }
 

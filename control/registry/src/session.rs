@@ -18,9 +18,9 @@ use crate::topic::Topic;
 /// A difference between the sessions of two states.
 #[derive(Debug)]
 pub enum SessionChange<'a> {
-    /// It is new or changed.
+    /// The session is new or changed.
     Put(&'a Arc<SessionRow>),
-    /// It was removed.
+    /// The session was removed.
     Removed(&'a Arc<SessionRow>),
 }
 

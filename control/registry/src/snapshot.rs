@@ -42,10 +42,10 @@ pub struct SnapshotMeta {
 /// Why an archive is rejected. Nothing was changed.
 #[derive(Debug, thiserror::Error)]
 pub enum SnapshotError {
-    /// It is truncated, or not a gzipped tar.
+    /// The archive is truncated, or not a gzipped tar.
     #[error("the archive cannot be read: {0}")]
     Read(#[from] io::Error),
-    /// It contains an unknown file, or one file twice.
+    /// The archive contains an unknown file, or one file twice.
     #[error("the archive holds {0:?}, which is not part of a snapshot")]
     Surplus(String),
     /// A file is missing.
@@ -57,7 +57,7 @@ pub enum SnapshotError {
     /// There is data after the end of the archive.
     #[error("{0} bytes follow the archive")]
     Trailing(usize),
-    /// It is too large.
+    /// The archive is too large.
     #[error("the archive unpacks to more than {UNPACKED_MAX} bytes")]
     TooLarge,
     /// `meta.json` is invalid.

@@ -7,7 +7,7 @@ use callboard_proto::config_entry::EntryKind;
 use callboard_proto::text::Text;
 use callboard_proto::{NodeName, ServiceName};
 
-/// A part of the state whose change may change an answer. Service names are folded.
+/// A part of the state whose change may change a response. Service names are folded.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Topic {
     /// Any node row.
@@ -24,7 +24,7 @@ pub enum Topic {
     Key(Text),
     /// The config entries of one kind.
     Config(EntryKind),
-    /// The root certificates of the mesh and the settings of its certificate authority.
+    /// The root certificates of the mesh and the settings of its CA.
     CaRoots,
     /// The serial numbers of issued certificates. No reader waits on them.
     CaSerial,
@@ -45,7 +45,7 @@ pub enum Topic {
 }
 
 impl Topic {
-    /// What can change the permissions of a token.
+    /// The topics that can change the permissions of a token.
     pub const PERMISSIONS: [Topic; 3] =
         [Topic::Acl(AclTopic::Tokens), Topic::Acl(AclTopic::Roles), Topic::Acl(AclTopic::Policies)];
 }

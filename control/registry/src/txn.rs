@@ -2,7 +2,7 @@
 //!
 //! They run on a copy, which is cheap with persistent maps, so that each operation sees the effects of the previous
 //! ones and a failure leaves no trace. Every failed operation is reported with its position. A read-only transaction is
-//! answered by [`Registry::transact`] without the log; one that writes is a command.
+//! executed by [`Registry::transact`] without the log; one that writes is a command.
 
 use std::sync::Arc;
 

@@ -18,7 +18,7 @@ use crate::invariants::Invariants;
 use crate::node::{Node, Process};
 use crate::system::{elapsed, millis};
 
-/// How long a client waits for an answer.
+/// How long a client waits for a response.
 const PATIENCE: Duration = Duration::from_secs(4);
 /// The TTL of sessions.
 const TTL: Duration = Duration::from_secs(1);
@@ -42,7 +42,7 @@ impl Clients {
         }
     }
 
-    /// Returns whether there was an answer.
+    /// Returns whether there was a response.
     pub(crate) async fn read(&self, at: &Process, key: &'static str) -> bool {
         let sent = self.history.lock().tick();
         let consistency = if fastrand::u8(..4) == 0 { Consistency::Consistent } else { Consistency::Leader };
@@ -51,7 +51,7 @@ impl Clients {
         true
     }
 
-    /// Returns whether there was an answer.
+    /// Returns whether there was a response.
     pub(crate) async fn write(&self, at: &Process, key: &'static str) -> bool {
         let new = self.history.lock().tick();
         let old = at.cluster.registry().kv_get(key).filter(|_| fastrand::bool()).cloned();

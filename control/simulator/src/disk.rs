@@ -24,7 +24,7 @@ pub(crate) struct Disk {
     /// The names before each change since the last sync.
     earlier_names: Vec<Names>,
     contents: Vec<Content>,
-    /// The most milliseconds that work takes longer than usual.
+    /// The maximum extra latency of an operation, in milliseconds.
     pub(crate) slowness: u64,
     /// Whether no file can grow.
     pub(crate) is_full: bool,
@@ -39,7 +39,7 @@ struct Content {
 }
 
 impl Disk {
-    /// Of what was not synced, keeps some of the first changes of names, and any sectors.
+    /// Loses unsynced data: a random prefix of the name changes and random sectors survive.
     pub(crate) fn lose_power(&mut self) {
         let kept = fastrand::usize(..=self.earlier_names.len());
         if let Some(names) = self.earlier_names.drain(..).nth(kept) {
@@ -67,7 +67,7 @@ impl Disk {
             place if fastrand::bool() => now.truncate(place),
             place => now[place] ^= fastrand::u8(1..),
         }
-        // It happens at rest, when the system has written everything.
+        // Damage happens at rest, when the system has written everything.
         self.contents.iter_mut().for_each(|content| content.synced.clone_from(&content.now));
     }
 

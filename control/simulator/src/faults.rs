@@ -1,4 +1,4 @@
-//! The faults of a run. Each run has a random part of the kinds, so that no kind always hides another.
+//! The faults of a run. Each run has a random subset of the kinds, so that no kind always hides another.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,8 +25,8 @@ enum Fault {
     StepClock,
     Pause,
     TransferLeadership,
-    /// Two servers at once, sometimes by one that is cut off. If they stay members of gossip, the leader
-    /// adds and promotes them again.
+    /// Removes two servers at once, sometimes through a server that is cut off. If they stay members of gossip, the
+    /// leader adds and promotes them again.
     RemoveServers,
     Damage,
 }

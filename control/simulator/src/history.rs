@@ -1,4 +1,4 @@
-//! What clients asked and were told about the keys, and whether one order of the requests explains it.
+//! The requests and responses of clients, and the check that they are linearizable.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +18,7 @@ pub(crate) fn value(registry: &Registry, key: &str) -> u64 {
 pub(crate) enum Operation {
     Read(u64),
     Write(u64),
-    /// Check-and-set; `done` is unknown without an answer.
+    /// Check-and-set; `done` is unknown without a response.
     Swap {
         old: u64,
         new: u64,
@@ -59,7 +59,7 @@ impl History {
         self.events.entry(key).or_default().push(event);
     }
 
-    /// Returns the number of answered requests.
+    /// Returns the number of requests that got a response.
     pub(crate) fn check(&self) -> usize {
         for (key, events) in &self.events {
             assert!(is_linearizable::<Operation>(0, events), "the history of key {key} is not linearizable");

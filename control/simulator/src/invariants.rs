@@ -1,4 +1,4 @@
-//! What must hold after every step, that is whenever all tasks wait and time is about to pass.
+//! The invariants that must hold after every step, that is whenever all tasks wait and time is about to pass.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

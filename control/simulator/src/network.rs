@@ -21,10 +21,10 @@ use crate::system::millis;
 
 /// The time after which lost bytes of a connection are sent again.
 const RETRANSMIT: Duration = Duration::from_millis(200);
-/// The most bytes that travel together.
+/// The maximum number of bytes that travel together.
 const WINDOW: usize = 4096;
 
-/// Bound sockets, with the end of their process.
+/// Bound sockets, each with the token that signals the death of its process.
 type Bound<T> = BTreeMap<SocketAddr, (UnboundedSender<(T, SocketAddr)>, CancellationToken)>;
 
 #[derive(Default)]
@@ -37,11 +37,11 @@ pub(crate) struct Network {
 /// The faults of the network.
 #[derive(Default)]
 pub(crate) struct Links {
-    /// From where to where nothing arrives.
+    /// The cut links, as source and destination.
     pub(crate) cut: BTreeSet<(IpAddr, IpAddr)>,
     /// The share of lost packets.
     pub(crate) loss: f64,
-    /// The most milliseconds that a packet takes longer than usual.
+    /// The maximum extra latency of a packet, in milliseconds.
     pub(crate) delay: u64,
 }
 
@@ -169,7 +169,7 @@ impl Datagrams for Socket<Vec<u8>> {
                 && network.carries((ip, to.ip())).await
                 && let Some((receiver, _)) = network.receivers.lock().get(&to)
             {
-                // A closed socket loses it.
+                // A datagram to a closed socket is lost.
                 let _ = receiver.send((bytes, (ip, port).into()));
             }
         });

@@ -24,7 +24,7 @@ use crate::disk::{Disk, Mount};
 use crate::history::{KEYS, value};
 use crate::network::{Interface, Network};
 
-/// What all servers of a run share.
+/// The state that all servers of a run share.
 pub(crate) struct Setup {
     pub(crate) network: Arc<Network>,
     pub(crate) size: u8,
@@ -35,7 +35,7 @@ pub(crate) struct Node {
     pub(crate) name: NodeName,
     pub(crate) ip: IpAddr,
     pub(crate) disk: Arc<Mutex<Disk>>,
-    /// What follows the next death.
+    /// The outage that follows the next death of the process.
     pub(crate) outage: Mutex<Outage>,
     process: Mutex<Option<Arc<Process>>>,
 }
@@ -168,7 +168,7 @@ impl Node {
 }
 
 impl Process {
-    /// The answer to a request, unless it is an error, comes too late, or the process dies before.
+    /// The response to a request, unless it is an error, comes too late, or the process dies before.
     pub(crate) async fn answer<T>(
         &self,
         within: Duration,

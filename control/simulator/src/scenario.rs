@@ -33,7 +33,7 @@ pub(crate) fn run(seed: u64, log: Option<String>) -> Result<ExitCode> {
         eprintln!("{}\n  after {:?}, in {place}", panic.payload_as_str().unwrap_or("a panic"), elapsed());
         std::process::exit(1);
     }));
-    // Here, because its hash maps would use up random numbers of the run.
+    // Set up outside the simulated thread, because its hash maps would use up random numbers of the run.
     let filter = log.map(tracing_subscriber::EnvFilter::try_new).transpose()?;
     std::thread::Builder::new().stack_size(16 << 20).spawn(move || {
         system::simulate(seed);
@@ -48,14 +48,14 @@ pub(crate) fn run(seed: u64, log: Option<String>) -> Result<ExitCode> {
         runtime.on_thread_unpark(move || system::set_elapsed(start.elapsed()));
         let runtime = runtime.build().expect("it needs nothing of the system");
         let answers = runtime.block_on(scenario(&invariants));
-        println!("no finding in {} steps, {answers} answers and {:?}", invariants.lock().steps, elapsed());
+        println!("no finding in {} steps, {answers} responses and {:?}", invariants.lock().steps, elapsed());
         std::process::exit(0);
     })?;
     std::thread::sleep(RUN_MAX);
     anyhow::bail!("the run does not end")
 }
 
-/// Returns the number of answers that clients got.
+/// Returns the number of responses that clients got.
 async fn scenario(invariants: &Arc<Mutex<Invariants>>) -> usize {
     // Small limits, so that a short run fills segments, reads from the disk, purges, and sends checkpoints.
     let consensus = Options {
@@ -80,7 +80,7 @@ async fn scenario(invariants: &Arc<Mutex<Invariants>>) -> usize {
     let faults = Faults::new(nodes.clone(), setup.network.clone());
     for _ in 0..FAULTS {
         faults.cause().await;
-        // Some faults hit what the last one has started.
+        // Some faults arrive during the recovery from the previous one.
         sleep(millis(if fastrand::u8(..3) == 0 { 0..20 } else { 100..1600 })).await;
     }
     info!("the faults end");
@@ -90,7 +90,7 @@ async fn scenario(invariants: &Arc<Mutex<Invariants>>) -> usize {
     load.join_all().await;
 
     for key in KEYS {
-        until_all(&nodes, "does not answer reads again", async |at| clients.read(at, key).await).await;
+        until_all(&nodes, "does not serve reads again", async |at| clients.read(at, key).await).await;
     }
     until_all(&nodes, "does not accept writes again", async |at| clients.write(at, KEYS[0]).await).await;
     let is_whole = async |at: &Process| {
@@ -103,7 +103,7 @@ async fn scenario(invariants: &Arc<Mutex<Invariants>>) -> usize {
     clients.history.lock().check()
 }
 
-/// Waits until something has held at each server.
+/// Waits until a condition has held at each server.
 async fn until_all(nodes: &[Arc<Node>], failure: &str, holds: impl AsyncFn(&Process) -> bool) {
     let deadline = Instant::now() + RECOVERY_MAX;
     for node in nodes {

@@ -1,20 +1,20 @@
 //! Simulated clocks and random numbers for everything on one thread, libraries included.
 //!
-//! The order of hash maps, of `select!` and of woken tasks, election timeouts and identities all come from `getrandom`, and
-//! every clock from `clock_gettime`. This program defines those two functions in place of the C library, so that the nodes
-//! need no code for it. Other threads get the system calls.
+//! The order of hash maps, of `select!` and of woken tasks, election timeouts and identities all come from `getrandom`,
+//! and every clock from `clock_gettime`. This binary defines those two functions in place of the C library, so that the
+//! nodes need no code for it. Other threads get the system calls.
 
 use std::cell::Cell;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-/// What both clocks show at the start.
+/// The value of both clocks at the start.
 const START: Duration = Duration::from_secs(1_800_000_000);
 
 thread_local! {
     /// The state of the random numbers; `None` on threads that are not simulated.
     static RANDOM: Cell<Option<u64>> = const { Cell::new(None) };
     static ELAPSED: Cell<Duration> = const { Cell::new(Duration::ZERO) };
-    /// What the time of day is ahead of the elapsed time.
+    /// The offset of the time of day from the elapsed time.
     static WALL: Cell<Duration> = const { Cell::new(START) };
 }
 

@@ -24,7 +24,7 @@ use crate::server::log_file::Writer;
 use crate::server::reload::Reloader;
 use crate::server::{LogLevel, Process, Server, log_filter, reachable, service_manager};
 
-#[allow(clippy::print_stdout, reason = "what a command answers goes to standard output")]
+#[allow(clippy::print_stdout, reason = "the result of a command goes to standard output")]
 fn print_line(text: &str) {
     println!("{text}");
 }
@@ -92,7 +92,7 @@ fn hint(error: &Error) -> Option<&'static str> {
     }
 }
 
-/// What a user who starts a node for experiments needs to know.
+/// The welcome text for a user who starts a node for experiments.
 fn welcome(http: SocketAddr, dns: Option<SocketAddr>, domain: &str, has_console: bool) -> String {
     let mut lines = vec!["\nCallboard runs in development mode: nothing is stored. Ctrl-C stops it.\n".to_owned()];
     lines.extend(has_console.then(|| format!("  Console  http://{http}/ui/")));
@@ -147,7 +147,7 @@ async fn agent(config: Config, process: Process) -> Result<(), Error> {
     if let Some(path) = &pid_file {
         write_pid(path)?;
     }
-    // From the message on, the service manager may send signals, which must find their handlers.
+    // The service manager may send signals once it is notified, so the handlers are installed first.
     let hangup = signal(SignalKind::hangup());
     let stops = (signal(SignalKind::terminate()), signal(SignalKind::interrupt()));
     service_manager::ready();

@@ -41,7 +41,8 @@ fn agent_definition() -> Command {
     AgentFlags::augment_args(Command::new("agent")).about("Run a control node")
 }
 
-/// As much of the command line as a first word needs. The allocator would keep the memory of all commands while a node runs.
+/// Defines only the commands that the first argument needs. The allocator would otherwise keep the memory of all
+/// commands while a node runs.
 fn definition_for(word: Option<&OsStr>) -> Command {
     if word.is_none_or(|word| word != "agent") {
         return definition();

@@ -22,7 +22,7 @@ fn built() -> Command {
     root
 }
 
-/// What is wrong with a line, if it calls the program.
+/// The parse error of a line that calls the binary, if any.
 fn mistake(root: &mut Command, line: &str) -> Option<String> {
     let call = line.trim().trim_start_matches("$ ").strip_prefix("callboard ")?;
     // A remark can follow after three spaces.

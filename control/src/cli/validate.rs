@@ -17,7 +17,7 @@ pub(super) struct Validate {
     /// Format of all files: hcl, json or toml [default: by file extension]
     #[arg(long = "config-format", value_name = "FORMAT")]
     config_format: Option<String>,
-    /// Files and folders, read in this order
+    /// Files and directories, read in this order
     #[arg(required = true, value_name = "PATH")]
     paths: Vec<PathBuf>,
 }

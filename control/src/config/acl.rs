@@ -18,7 +18,7 @@ pub struct AclConfig {
     pub key_list_policy: bool,
     /// Whether only the hashes of secrets are stored; `None` leaves the cluster as it is.
     pub hide_secrets: Option<bool>,
-    /// Whether agent tokens set over HTTP are stored in the data folder.
+    /// Whether agent tokens set over HTTP are stored in the data directory.
     pub token_persistence: bool,
     /// The secret of the initial management token.
     pub initial_management: Option<Secret>,

@@ -23,16 +23,15 @@ const RECONNECT_TIMEOUT_MIN: Duration = Duration::from_secs(8 * 3600);
 /// The role of this node in the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClusterSettings {
-    /// Whether this node is a server, which holds the registry and can vote. Client agents hold a copy of the registry
-    /// too.
+    /// Whether this node is a server, which holds the registry and can vote.
     pub server: bool,
     /// Whether it starts as a cluster of one.
     pub bootstrap: bool,
     /// The number of servers that must know each other before the cluster is bootstrapped.
     pub bootstrap_expect: Option<u64>,
-    /// Addresses to join at start, with or without a port. The start fails if none answers.
+    /// Addresses to join at start, with or without a port. The start fails if none responds.
     pub join: Vec<String>,
-    /// Addresses to join, retried until one answers.
+    /// Addresses to join, retried until one responds.
     pub retry_join: Vec<String>,
     /// The pause between two attempts.
     pub retry_interval: Duration,
@@ -44,7 +43,7 @@ pub struct ClusterSettings {
     pub reconnect_timeout: Duration,
     /// Whether SIGTERM makes the node leave the cluster.
     pub leave_on_terminate: bool,
-    /// Whether SIGINT does not.
+    /// Whether the node stays a member at SIGINT.
     pub skip_leave_on_interrupt: bool,
     /// Whether this server never votes.
     pub read_replica: bool,

@@ -46,7 +46,7 @@ impl ConnectSettings {
             Some(Value::Object(map)) => map.clone(),
             Some(_) => return Err(invalid("connect.ca_config", "must be an object")),
         };
-        // Programs that start a node for their tests give it. It becomes part of certificates, so only a UUID is used.
+        // Test harnesses that start a node set this value. It becomes part of certificates, so only a UUID is used.
         let given = ca_config.remove(TRUST_DOMAIN);
         if let Some(Ok(id)) = given.as_ref().and_then(Value::as_str).map(uuid::Uuid::try_parse) {
             ca_config.insert(TRUST_DOMAIN.to_owned(), id.to_string().into());
@@ -58,8 +58,8 @@ impl ConnectSettings {
         })
     }
 
-    /// What keeps the certificate authority from working. It reads its settings when the first certificate is requested,
-    /// which is too late for an operator. The node starts nevertheless: earlier releases did.
+    /// A warning if the settings keep the CA from working. The CA reads them only when the first certificate is
+    /// requested, which is too late for an operator. The node still starts, as earlier releases did.
     pub(super) fn warning(&self) -> Option<String> {
         let reason = callboard_node::connect::check(&self.ca_config.0).err().filter(|_| self.enabled)?;
         Some(format!("connect.ca_config: {reason}; until this is corrected, no certificates are issued"))

@@ -13,13 +13,13 @@ use callboard_proto::text::Text;
 use callboard_proto::{InstanceId, NodeName};
 use serde_json::Value;
 
-/// The most services and checks in configuration files, counted together.
+/// The maximum number of services and checks in configuration files, counted together.
 const DEFINITIONS_MAX: usize = 10_000;
 
 /// The definitions, in the order of the files.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Definitions {
-    /// Each with its own token, if it has one.
+    /// Each definition comes with its own token, if it has one.
     services: Vec<(ServiceRequest, Option<Text>)>,
     checks: Vec<CheckRequest>,
 }
@@ -59,7 +59,7 @@ impl Definitions {
     /// The definitions as rows of a node.
     ///
     /// # Errors
-    /// None for definitions read from a file, which are already validated.
+    /// Never for definitions read from a file, which are already validated.
     pub fn rows(&self, node: &NodeName) -> Result<Vec<Definition>, String> {
         let services = self.services.iter().map(|(request, token)| service_row(request.clone(), token.clone(), node));
         let checks = self.checks.iter().map(|request| {
@@ -104,7 +104,7 @@ impl Definitions {
 fn service_row(mut request: ServiceRequest, token: Option<Text>, node: &NodeName) -> Result<Definition, String> {
     let sidecar = Sidecar::take(&mut request).map_err(|error| error.0)?;
     if let Some(sidecar) = sidecar.clone() {
-        // Its port is chosen when it is registered; any other error is one of the file.
+        // The port of the proxy is chosen at registration; any other error is an error in the file.
         let port = sidecar.port().unwrap_or(1);
         sidecar.at(port).validate(node).map_err(|error| error.0)?;
     }

@@ -1,4 +1,4 @@
-//! Settings of DNS answers.
+//! Settings of DNS responses.
 
 use std::collections::BTreeMap;
 
@@ -10,17 +10,17 @@ keys! {
     /// The keys of `dns_config`.
     #[derive(Debug)]
     pub struct DnsConfig {
-        /// The TTL of answers about nodes. Default: `"0s"`.
+        /// The TTL of responses about nodes. Default: `"0s"`.
         pub node_ttl: Option<GoDuration>,
-        /// The TTL of answers about services, by name, by `prefix*`, or `*`.
+        /// The TTL of responses about services, by name, by `prefix*`, or `*`.
         pub service_ttl: BTreeMap<String, GoDuration>,
         /// Leaves out instances with status `warning`. Default: `false`.
         pub only_passing: Option<bool>,
-        /// Sets the truncated flag when answers are dropped. Default: `false`.
+        /// Sets the truncated flag when records are dropped. Default: `false`.
         pub enable_truncate: Option<bool>,
-        /// The most records in a UDP answer without EDNS. Default: `3`.
+        /// The maximum number of records in a UDP response without EDNS. Default: `3`.
         pub udp_answer_limit: Option<usize>,
-        /// The most addresses in any answer; 0 is unlimited. Default: `0`.
+        /// The maximum number of addresses in any response; 0 is unlimited. Default: `0`.
         pub a_record_limit: Option<usize>,
         /// The timeout of one recursor. Default: `"2s"`.
         pub recursor_timeout: Option<GoDuration>,
@@ -30,14 +30,14 @@ keys! {
         pub disable_compression: Option<bool>,
         /// Adds a node's metadata as TXT records. Default: `true`.
         pub enable_additional_node_meta_txt: Option<bool>,
-        /// The start-of-authority record, with times in seconds.
+        /// The SOA record, with times in seconds.
         pub soa: SoaConfig,
     }
     unneeded {
-        allow_stale: "every answer comes from this node's copy of the registry",
-        max_stale: "every answer comes from this node's copy of the registry",
-        use_cache: "every answer comes from this node's copy of the registry",
-        cache_max_age: "every answer comes from this node's copy of the registry",
+        allow_stale: "every response comes from this node's copy of the registry",
+        max_stale: "every response comes from this node's copy of the registry",
+        use_cache: "every response comes from this node's copy of the registry",
+        cache_max_age: "every response comes from this node's copy of the registry",
         prefer_namespace: "there are no namespaces",
     }
 }
@@ -48,11 +48,11 @@ keys! {
     pub struct SoaConfig {
         /// The refresh interval of secondary servers. Default: `3600`.
         pub refresh: Option<u32>,
-        /// Their retry interval. Default: `600`.
+        /// The retry interval of secondary servers. Default: `600`.
         pub retry: Option<u32>,
-        /// When they stop serving the zone. Default: `86400`.
+        /// The time after which secondary servers stop serving the zone. Default: `86400`.
         pub expire: Option<u32>,
-        /// The TTL of negative answers. Default: `0`.
+        /// The TTL of negative responses. Default: `0`.
         pub min_ttl: Option<u32>,
     }
 }

@@ -17,7 +17,7 @@ pub(super) struct Environment {
     pub(super) client_interface: Option<String>,
     /// `CONSUL_DATA_DIR`.
     pub(super) data_dir: Option<String>,
-    /// `CONSUL_CONFIG_DIR`: read before the folders named by flags.
+    /// `CONSUL_CONFIG_DIR`: read before the directories named by flags.
     pub(super) config_dir: Option<PathBuf>,
     /// `CONSUL_ALLOW_PRIVILEGED_PORTS`. Ignored with a note: the image grants that capability itself.
     pub(super) privileged_ports: bool,

@@ -32,7 +32,7 @@ pub enum ConfigError {
         /// What is wrong and what is accepted.
         reason: String,
     },
-    /// Only `-dev` works without a data folder.
+    /// Only `-dev` works without a data directory.
     #[error("data_dir cannot be empty; set -data-dir, or use -dev to keep everything in memory")]
     NoDataDir,
     /// The network interfaces of the host cannot be listed.

@@ -19,7 +19,7 @@ const ONE_DATACENTER: &str = "only one datacenter is supported";
 const OWN_LOG: &str = "it tunes Consul's log store, which is not used";
 const OWN_GOSSIP: &str = "gossip timing cannot be changed";
 const COMMERCIAL: &str = "a feature of Consul Enterprise";
-const OWN_BUILD: &str = "the program states its own version";
+const OWN_BUILD: &str = "the binary states its own version";
 const NO_CALL_HOME: &str = "no data is reported to any service";
 
 keys! {
@@ -28,7 +28,7 @@ keys! {
         // Identity.
         /// The name of this node, unique in the cluster. Default: the host name.
         pub(super) node_name: Option<String>,
-        /// The UUID of this node. Default: random, kept in the data folder.
+        /// The UUID of this node. Default: random, kept in the data directory.
         pub(super) node_id: Option<String>,
         /// Metadata of this node, such as its `zone`.
         pub(super) node_meta: BTreeMap<String, String>,
@@ -40,7 +40,7 @@ keys! {
         pub(super) domain: Option<String>,
         /// A second domain with the same names.
         pub(super) alt_domain: Option<String>,
-        /// The folder for the state of this node; required without `-dev`.
+        /// The directory for the state of this node; required without `-dev`.
         pub(super) data_dir: Option<PathBuf>,
         /// A file that gets the process id.
         pub(super) pid_file: Option<PathBuf>,
@@ -69,7 +69,7 @@ keys! {
         pub(super) log_level: Option<String>,
         /// Writes the log as lines of JSON. Default: `false`.
         pub(super) log_json: Option<bool>,
-        /// A file or folder that gets the log in addition to standard error.
+        /// A file or directory that gets the log in addition to standard error.
         pub(super) log_file: Option<PathBuf>,
         /// The size at which the log file is rotated; 0 is unlimited. Default: `0`.
         pub(super) log_rotate_bytes: Option<u64>,
@@ -80,7 +80,7 @@ keys! {
         // DNS.
         /// The addresses of DNS servers for names outside the domain.
         pub(super) recursors: Vec<String>,
-        /// The answers of the DNS server.
+        /// The responses of the DNS server.
         pub(super) dns_config: DnsConfig,
         // Blocking queries.
         /// The wait of a blocking query that sets none. Default: `"5m"`.
@@ -119,11 +119,11 @@ keys! {
         pub(super) server: Option<bool>,
         /// Starts a cluster with this server alone. Default: `false`.
         pub(super) bootstrap: Option<bool>,
-        /// Starts a cluster once so many servers know each other.
+        /// Starts a cluster once this many servers know each other.
         pub(super) bootstrap_expect: Option<u64>,
-        /// Addresses of members to join; the start fails if none answers.
+        /// Addresses of members to join; the start fails if none responds.
         pub(super) start_join: Vec<String>,
-        /// Addresses or DNS names of members to join, tried until one answers.
+        /// Addresses or DNS names of members to join, tried until one responds.
         pub(super) retry_join: Vec<String>,
         /// The pause between two attempts to join. Default: `"30s"`.
         pub(super) retry_interval: Option<GoDuration>,
@@ -139,7 +139,7 @@ keys! {
         pub(super) skip_leave_on_interrupt: Option<bool>,
         /// An older name of `read_replica`.
         pub(super) non_voting_server: Option<bool>,
-        /// Keeps a copy of the registry and answers reads, but never votes. Default: `false`.
+        /// Keeps a copy of the registry and responds to reads, but never votes. Default: `false`.
         pub(super) read_replica: Option<bool>,
         /// The gossip key, as `callboard keygen` prints it.
         pub(super) encrypt: Option<String>,
@@ -180,7 +180,7 @@ keys! {
         pub(super) verify_server_hostname: Option<bool>,
         /// An older name of `tls.defaults.server_name`.
         pub(super) server_name: Option<String>,
-        /// The certificate authority for TLS between services.
+        /// The CA for mutual TLS.
         pub(super) connect: ConnectKeys,
         /// `allow` or `deny`, for calls that no intention matches. Default: as `acl.default_policy`.
         pub(super) default_intention_policy: Option<String>,
@@ -211,7 +211,7 @@ keys! {
         auto_config: "certificates and tokens are configured in files",
         auto_encrypt: "certificates are configured in files",
         build_date: OWN_BUILD,
-        cache: "every read is answered from this node's copy of the registry",
+        cache: "every read is served from this node's copy of the registry",
         cloud: NO_CALL_HOME,
         disable_anonymous_signature: NO_CALL_HOME,
         disable_host_node_id: "the node id is always random",

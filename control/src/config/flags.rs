@@ -16,7 +16,7 @@ pub struct AgentFlags {
     /// Development mode: keep everything in memory, listen on loopback
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
     pub dev: Option<bool>,
-    /// Whether the program was called as `consul`, which names the log file in a folder.
+    /// Whether the binary was called as `consul`, which names the log file in a directory.
     #[arg(skip)]
     pub as_consul: bool,
     /// Run as a server, which can vote
@@ -31,7 +31,7 @@ pub struct AgentFlags {
     /// Name of this node [default: the host name]
     #[arg(long, env = "CALLBOARD_NODE")]
     pub node: Option<String>,
-    /// UUID of this node [default: random, kept in the data folder]
+    /// UUID of this node [default: random, kept in the data directory]
     #[arg(long = "node-id", value_name = "UUID")]
     pub node_id: Option<String>,
     /// Metadata of this node, for example rack:r7; may be repeated
@@ -61,13 +61,13 @@ pub struct AgentFlags {
     /// Addresses for HTTP and DNS clients, separated by spaces [default: 127.0.0.1]
     #[arg(long, env = "CALLBOARD_CLIENT")]
     pub client: Option<String>,
-    /// Folder for the Raft log and checkpoints
+    /// Directory for the Raft log and checkpoints
     #[arg(long = "data-dir", env = "CALLBOARD_DATA_DIR", value_name = "DIR")]
     pub data_dir: Option<PathBuf>,
-    /// Configuration file or folder; may be repeated, later ones take precedence
+    /// Configuration file or directory; may be repeated, later ones take precedence
     #[arg(long = "config-file", value_name = "FILE")]
     pub config_file: Vec<PathBuf>,
-    /// Folder with configuration files (*.json, *.hcl, *.toml), read in lexical order; may be repeated
+    /// Directory with configuration files (*.json, *.hcl, *.toml), read in lexical order; may be repeated
     #[arg(long = "config-dir", value_name = "DIR")]
     pub config_dir: Vec<PathBuf>,
     /// Format of all configuration files: hcl, json or toml [default: by file extension]
@@ -112,7 +112,7 @@ pub struct AgentFlags {
     /// Port for gRPC applications and Envoy (xDS); 0 picks a free one, -1 disables it [default: -1; with -dev 8502]
     #[arg(long = "grpc-port", allow_negative_numbers = true, value_name = "PORT")]
     pub grpc_port: Option<i64>,
-    /// The same with TLS [default: -1]
+    /// Port for xDS with TLS [default: -1]
     #[arg(long = "grpc-tls-port", allow_negative_numbers = true, value_name = "PORT")]
     pub grpc_tls_port: Option<i64>,
     /// Port for other control nodes [default: 8300]
@@ -127,7 +127,7 @@ pub struct AgentFlags {
     /// Address of a node to join at start, for example 10.0.0.5; may be repeated
     #[arg(long, value_name = "ADDRESS")]
     pub join: Vec<String>,
-    /// Address of a node to join, retried until it answers; may be repeated
+    /// Address of a node to join, retried until it responds; may be repeated
     #[arg(long = "retry-join", value_name = "ADDRESS")]
     pub retry_join: Vec<String>,
     /// Pause between two attempts of -retry-join, for example 10s [default: 30s]

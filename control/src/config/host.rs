@@ -91,7 +91,7 @@ fn outgoing_address() -> IpAddr {
     probe().unwrap_or(Ipv4Addr::LOCALHOST.into())
 }
 
-/// The names of the addresses that `is_own` in the text of `/etc/hosts`.
+/// The names that the text of `/etc/hosts` gives to the addresses for which `is_own` is true.
 fn aliases(hosts: &str, is_own: impl Fn(&IpAddr) -> bool) -> Vec<String> {
     let mut names = Vec::new();
     for line in hosts.lines() {

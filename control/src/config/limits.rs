@@ -24,9 +24,9 @@ pub enum RateMode {
     /// Requests are not counted.
     #[default]
     Disabled,
-    /// They are logged and answered.
+    /// Excess requests are logged and served.
     Permissive,
-    /// They are rejected with status 429.
+    /// Excess requests are rejected with status 429.
     Enforcing,
 }
 
@@ -44,9 +44,9 @@ pub struct RequestRates {
 /// Limits for clients.
 #[derive(Debug, Clone, PartialEq)]
 pub struct LimitSettings {
-    /// The most HTTP connections per client address.
+    /// The maximum number of HTTP connections per client address.
     pub connections_per_client: usize,
-    /// The most connections per address to the port between nodes.
+    /// The maximum number of connections per address to the port between nodes.
     pub node_connections_per_client: usize,
     /// The largest value of a key, in bytes.
     pub kv_value_max: usize,

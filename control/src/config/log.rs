@@ -36,7 +36,7 @@ impl LogSettings {
         let level = file.log_level.as_deref().unwrap_or(default);
         let log_file = match &file.log_file {
             Some(path) if !path.as_os_str().is_empty() => {
-                // As with Consul, a folder stands for a file in it with the program's name.
+                // As with Consul, a directory stands for a file in it with the binary's name.
                 let folder = path.is_dir() || path.as_os_str().to_string_lossy().ends_with('/');
                 let name = if as_consul { "consul.log" } else { "callboard.log" };
                 Some(LogFile {

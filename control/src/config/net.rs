@@ -13,7 +13,7 @@ use super::host::Host;
 use super::sections::SocketKeys;
 use super::template;
 
-/// The most addresses of one interface.
+/// The maximum number of addresses of one interface.
 const ADDRESSES_MAX: usize = 64;
 
 /// An address to listen on.
@@ -41,16 +41,16 @@ pub struct SocketRights {
     pub user: Option<u32>,
     /// The id of the group.
     pub group: Option<u32>,
-    /// Their permissions.
+    /// The file mode of the sockets.
     pub mode: Option<u32>,
 }
 
 /// Ports assigned to sidecar proxies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PortRange {
-    /// The first.
+    /// The first port.
     pub first: u16,
-    /// The last.
+    /// The last port.
     pub last: u16,
 }
 
@@ -75,7 +75,7 @@ pub struct NetSettings {
     pub dns: Vec<SocketAddr>,
     /// The addresses for gRPC applications and Envoy; empty disables them.
     pub grpc: Vec<SocketAddr>,
-    /// The same with TLS.
+    /// The addresses for xDS with TLS.
     pub grpc_tls: Vec<SocketAddr>,
     /// The port for other control nodes.
     pub server_port: u16,

@@ -1,4 +1,4 @@
-//! Keys of earlier versions of Consul. Each stands for a key of today, which takes precedence in the same file.
+//! Keys of earlier versions of Consul. Each stands for a current key, which takes precedence in the same file.
 
 use serde_json::{Map, Value, json};
 
@@ -37,7 +37,7 @@ pub(super) fn take(tree: &mut Value) -> (Value, Vec<String>) {
         }
         let mut warning = format!("{old} is an old key; use {path}");
         if old == "acl_datacenter" {
-            // Access control had no other switch.
+            // In those versions of Consul, this key also enabled access control.
             merge(&mut present, json!({"acl": {"enabled": true}}));
             warning.push_str(" and acl.enabled = true");
         }

@@ -156,7 +156,7 @@ fn without_cloud_join(file: &mut FileConfig) -> Result<Vec<String>, ConfigError>
     let mut warnings = Vec::new();
     for (key, addresses) in [("start_join", &mut file.start_join), ("retry_join", &mut file.retry_join)] {
         addresses.retain(|address| {
-            // The other words may be secrets.
+            // The other fields of the address may be secrets.
             let provider = address.split_whitespace().find(|word| word.starts_with("provider="));
             if let Some(provider) = provider {
                 warnings

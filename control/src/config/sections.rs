@@ -20,11 +20,11 @@ keys! {
         pub(super) default_policy: Option<String>,
         /// `allow`, `deny`, `extend-cache` or `async-cache`; checked, but without effect.
         pub(super) down_policy: Option<String>,
-        /// Stores the tokens of `acl set-agent-token` in the data folder. Default: `false`.
+        /// Stores the tokens of `acl set-agent-token` in the data directory. Default: `false`.
         pub(super) enable_token_persistence: Option<bool>,
         /// Requires the permission `list` to list keys. Default: `false`.
         pub(super) enable_key_list_policy: Option<bool>,
-        /// Stores only the hashes of secrets. Default: as the cluster has it.
+        /// Stores only the hashes of secrets. Default: the cluster's present mode.
         pub(super) hide_secrets: Option<bool>,
         /// The secrets of the tokens that this node uses.
         pub(super) tokens: TokenKeys,
@@ -44,9 +44,9 @@ keys! {
         pub(super) initial_management: Option<String>,
         /// An older name of `initial_management`.
         pub(super) master: Option<String>,
-        /// For what the agent does by itself.
+        /// For the agent's own requests.
         pub(super) agent: Option<String>,
-        /// Gives access to this agent while no server answers.
+        /// Gives access to this agent while no server responds.
         pub(super) agent_recovery: Option<String>,
         /// An older name of `agent_recovery`.
         pub(super) agent_master: Option<String>,
@@ -70,7 +70,7 @@ keys! {
         pub(super) cleanup_dead_servers: Option<bool>,
         /// The longest time without contact to the leader for a healthy server. Default: `"200ms"`.
         pub(super) last_contact_threshold: Option<GoDuration>,
-        /// The most log entries that a healthy server is behind. Default: `250`.
+        /// The maximum number of log entries that a healthy server may be behind. Default: `250`.
         pub(super) max_trailing_logs: Option<u64>,
         /// The number of voters below which none is removed. Default: `0`.
         pub(super) min_quorum: Option<u64>,
@@ -92,7 +92,7 @@ keys! {
         pub(super) rpc_hold_timeout: Option<GoDuration>,
     }
     unneeded {
-        leave_drain_time: "a leaving node stops as soon as the cluster knows and open requests are answered",
+        leave_drain_time: "a leaving node stops as soon as the cluster knows and open requests have completed",
         grpc_keepalive_interval: "gRPC connections are checked every 30s",
         grpc_keepalive_timeout: "gRPC connections are checked every 30s",
     }
@@ -102,9 +102,9 @@ keys! {
     pub(super) struct ConnectKeys {
         /// Issues certificates to services. Default: `true`.
         pub(super) enabled: Option<bool>,
-        /// Only the built-in authority is accepted. Default: `"consul"`.
+        /// Only the built-in CA is accepted. Default: `"consul"`.
         pub(super) ca_provider: Option<String>,
-        /// Its first settings, as in `/v1/connect/ca/configuration`.
+        /// The initial settings of the CA, as in `/v1/connect/ca/configuration`.
         pub(super) ca_config: Option<Value>,
     }
     unneeded {
@@ -144,9 +144,9 @@ const NO_RPC: &str = "clients use HTTP; set limits.request_limits";
 
 keys! {
     pub(super) struct LimitKeys {
-        /// The most HTTP connections of one address; 0 is unlimited. Default: `200`.
+        /// The maximum number of HTTP connections of one address; 0 is unlimited. Default: `200`.
         pub(super) http_max_conns_per_client: Option<u64>,
-        /// The most connections of one address to `ports.server`; 0 is unlimited. Default: `1024`.
+        /// The maximum number of connections of one address to `ports.server`; 0 is unlimited. Default: `1024`.
         pub(super) rpc_max_conns_per_client: Option<u64>,
         /// The largest value of a key in bytes, at most 2 MiB. Default: `524288`.
         pub(super) kv_max_value_size: Option<u64>,
@@ -166,7 +166,7 @@ keys! {
 
 keys! {
     pub(super) struct RequestKeys {
-        /// `disabled`; `permissive` logs requests beyond the limits, `enforcing` answers them with 429. Default:
+        /// `disabled`; `permissive` logs requests beyond the limits, `enforcing` rejects them with 429. Default:
         /// `"disabled"`.
         pub(super) mode: Option<String>,
         /// Reads per second; -1 is unlimited. Default: `-1`.
@@ -180,7 +180,7 @@ keys! {
     pub(super) struct HttpKeys {
         /// Headers of every response.
         pub(super) response_headers: BTreeMap<String, String>,
-        /// Prefixes of paths that are answered with 403.
+        /// Prefixes of paths that are rejected with 403.
         pub(super) block_endpoints: Vec<String>,
         /// The networks that may write, such as `10.0.0.0/8`. Default: all.
         pub(super) allow_write_http_from: Vec<String>,
@@ -190,7 +190,7 @@ keys! {
         pub(super) max_header_bytes: Option<u64>,
     }
     unneeded {
-        use_cache: "every read is answered from this node's copy of the registry",
+        use_cache: "every read is served from this node's copy of the registry",
     }
 }
 
@@ -215,7 +215,7 @@ keys! {
     pub(super) struct PortKeys {
         /// The API and the console. Default: `8500`.
         pub(super) http: Option<i64>,
-        /// The same with TLS. Default: `-1`.
+        /// The API and the console with TLS. Default: `-1`.
         pub(super) https: Option<i64>,
         /// DNS over UDP and TCP. Default: `8600`.
         pub(super) dns: Option<i64>,
@@ -231,7 +231,7 @@ keys! {
         pub(super) sidecar_max_port: Option<i64>,
         /// xDS for gRPC applications and Envoy; 8502 with `-dev`. Default: `-1`.
         pub(super) grpc: Option<i64>,
-        /// The same with TLS. Default: `-1`.
+        /// xDS with TLS. Default: `-1`.
         pub(super) grpc_tls: Option<i64>,
     }
     unneeded {
@@ -310,9 +310,9 @@ keys! {
 
 keys! {
     pub(super) struct InterfaceKeys {
-        /// A PEM file with trusted authorities.
+        /// A PEM file with trusted CAs.
         pub(super) ca_file: Option<PathBuf>,
-        /// A folder with such files.
+        /// A directory with such files.
         pub(super) ca_path: Option<PathBuf>,
         /// The certificate of this node, PEM.
         pub(super) cert_file: Option<PathBuf>,

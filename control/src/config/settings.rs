@@ -37,7 +37,7 @@ pub struct Config {
     pub alt_domain: Option<String>,
     /// Addresses and ports.
     pub net: NetSettings,
-    /// The folder for the Raft log and checkpoints; `None` keeps everything in memory.
+    /// The directory for the Raft log and checkpoints; `None` keeps everything in memory.
     pub data_dir: Option<PathBuf>,
     /// The file for the process id.
     pub pid_file: Option<PathBuf>,
@@ -45,9 +45,9 @@ pub struct Config {
     pub log: LogSettings,
     /// DNS servers for other domains.
     pub recursors: Vec<std::net::SocketAddr>,
-    /// Whether they are asked in random order.
+    /// Whether the recursors are asked in random order.
     pub recursors_at_random: bool,
-    /// Settings of DNS answers.
+    /// Settings of DNS responses.
     pub dns: DnsConfig,
     /// Wait times of blocking queries.
     pub queries: QuerySettings,
@@ -89,6 +89,6 @@ pub struct Config {
     pub auto_reload: bool,
     /// Accepted and ignored settings, one line each, logged once at start.
     pub notes: Vec<String>,
-    /// What works, but should be changed, one line each.
+    /// Warnings about settings that work but should be changed, one line each.
     pub warnings: Vec<String>,
 }

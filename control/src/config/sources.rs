@@ -1,6 +1,6 @@
-//! Reads the configuration sources (files, folders, fragments) and merges them into one tree of known keys.
+//! Reads the configuration sources (files, directories, fragments) and merges them into one tree of known keys.
 //!
-//! Files and folders are read in the order given, files of a folder in lexical order, fragments last. The file
+//! Files and directories are read in the order given, files of a directory in lexical order, fragments last. The file
 //! extension or the flag -config-format decides the format.
 
 use std::path::{Path, PathBuf};
@@ -81,7 +81,7 @@ pub(super) struct Sources {
     tree: Value,
     pub(super) unneeded: Unneeded,
     pub(super) definitions: Definitions,
-    /// What works, but should be changed.
+    /// Warnings about settings that work but should be changed.
     pub(super) warnings: Vec<String>,
 }
 
@@ -94,7 +94,7 @@ pub(super) struct Settled {
 }
 
 impl Sources {
-    /// Reads files and folders in the order given.
+    /// Reads files and directories in the order given.
     pub(super) fn paths(&mut self, paths: &[PathBuf], format: Option<Format>) -> Result<(), ConfigError> {
         for path in paths {
             if path.is_dir() {
@@ -107,7 +107,7 @@ impl Sources {
         Ok(())
     }
 
-    /// Reads the files of a folder with a known extension, in lexical order.
+    /// Reads the files of a directory with a known extension, in lexical order.
     pub(super) fn folder(&mut self, folder: &Path, format: Option<Format>) -> Result<(), ConfigError> {
         let failed = |source| ConfigError::Read { path: folder.to_owned(), source };
         let mut found = Vec::new();

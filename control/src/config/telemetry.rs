@@ -9,11 +9,11 @@ use super::sections::TelemetryKeys;
 /// Metrics in Consul's formats.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TelemetrySettings {
-    /// `?format=prometheus` is answered if this is greater than zero, as it is by default.
+    /// `?format=prometheus` is served if this is greater than zero, as it is by default.
     pub prometheus_retention: Duration,
     /// The name of the host, which the names of gauges contain.
     pub host_name: Option<String>,
-    /// Whether they leave it out.
+    /// Whether the names of gauges omit the host name.
     pub disable_hostname: bool,
     /// The prefix of all names.
     pub prefix: String,

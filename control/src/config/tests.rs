@@ -319,7 +319,7 @@ fn test_servers_of_go_programs_start() {
     let config = settle(&dev(), &[given]).unwrap();
     assert_eq!(config.warnings, ["ports.https: HTTPS is not served without tls.https.cert_file and key_file"]);
     assert!(config.net.https.is_empty());
-    assert_eq!(config.notes, ["version: the program states its own version"]);
+    assert_eq!(config.notes, ["version: the binary states its own version"]);
 }
 
 #[test]

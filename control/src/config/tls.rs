@@ -22,9 +22,9 @@ pub enum TlsVersion {
 /// TLS settings of one interface.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TlsInterface {
-    /// A file with trusted authorities.
+    /// A file with trusted CAs.
     pub ca_file: Option<PathBuf>,
-    /// A folder with such files.
+    /// A directory with such files.
     pub ca_path: Option<PathBuf>,
     /// This node's certificate.
     pub cert_file: Option<PathBuf>,
@@ -32,10 +32,10 @@ pub struct TlsInterface {
     pub key_file: Option<PathBuf>,
     /// The oldest accepted TLS version.
     pub version_min: TlsVersion,
-    /// Whether clients must present a certificate. For connections between control nodes the default is yes if there are
-    /// authorities to verify them with: every node presents its certificate.
+    /// Whether clients must present a certificate. For connections between control nodes the default is yes if there
+    /// are CAs to verify them with: every node presents its certificate.
     pub verify_incoming: bool,
-    /// Whether servers must present a certificate of a trusted authority.
+    /// Whether servers must present a certificate of a trusted CA.
     pub verify_outgoing: bool,
     /// Whether that certificate must be for `server.<datacenter>.<domain>`.
     pub verify_server_hostname: bool,
@@ -50,8 +50,8 @@ pub struct TlsSettings {
     pub https: TlsInterface,
     /// Connections between control nodes.
     pub internal_rpc: TlsInterface,
-    /// The gRPC port with TLS, or what is wrong with its settings. Releases before 0.4.0 ignored them, so they do not keep
-    /// the node from starting.
+    /// The gRPC port with TLS, or what is wrong with its settings. Releases up to 0.3.0 ignored them, so they do not
+    /// keep the node from starting.
     pub grpc: Result<TlsInterface, String>,
 }
 

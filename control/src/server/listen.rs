@@ -25,9 +25,9 @@ pub struct Listeners {
     pub http: Vec<HttpListener>,
     /// HTTPS.
     pub https: Vec<TcpListener>,
-    /// gRPC, without and with TLS.
+    /// gRPC without TLS.
     pub grpc: Vec<TcpListener>,
-    /// The same with TLS.
+    /// gRPC with TLS.
     pub grpc_tls: Vec<TcpListener>,
     /// DNS over UDP and TCP, on one port each.
     pub dns: Vec<(UdpSocket, TcpListener)>,
@@ -125,8 +125,8 @@ impl Listeners {
     }
 }
 
-/// Listens for gRPC on the addresses that are free. The node starts without the others, because configurations for releases
-/// before 0.4.0 name ports that were not opened, and several development nodes have the same default.
+/// Listens for gRPC on the addresses that are free. The node starts without the others, because configurations for
+/// releases up to 0.3.0 name ports that were not opened, and several development nodes have the same default.
 fn listen_if_free(addresses: &[SocketAddr]) -> Vec<TcpListener> {
     let open = |address: &SocketAddr| match listen(*address) {
         Ok(listener) => Some(listener),

@@ -62,7 +62,7 @@ fn parse(text: &str) -> Result<EnvFilter, Error> {
     filter.map_err(|error| Error::LogFilter { text: text.to_owned(), reason: error.to_string() })
 }
 
-/// A directive for a target of release 0.3.0, for the targets that have taken its place.
+/// Translates a directive for a target of release 0.3.0 to the targets that replace it.
 fn aliases(directive: &str) -> Vec<String> {
     let Some(rest) = directive.strip_prefix(RELEASED_CRATE) else { return Vec::new() };
     let Some(path) = rest.strip_prefix("::") else {

@@ -1,4 +1,4 @@
-//! Warns at start of what is open to others.
+//! Warns at start about settings that allow unauthenticated access.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use tracing::warn;
 
 use crate::config::{Address, Config};
 
-/// What the settings leave open, and the setting that closes it.
+/// Each kind of access that the settings leave open, with the setting that closes it.
 fn open_access(config: &Config) -> Vec<(&'static str, &'static str)> {
     let needs_no_token = !config.acl.enabled || config.acl.fallback == Fallback::Allow;
     let (net, rpc) = (&config.net, &config.tls.internal_rpc);

@@ -1,4 +1,4 @@
-//! Logs at start what a caller needs on each port.
+//! Logs at start which credentials a caller needs on each port.
 
 use std::net::SocketAddr;
 
@@ -27,14 +27,14 @@ pub(super) fn log(
         ("HTTP", http.is_some(), token.to_owned()),
         ("HTTPS", https.is_some(), https_needs),
         ("gRPC (xDS)", grpc.is_some(), format!("{token}; proxies need service:write")),
-        ("DNS", dns.is_some(), "nothing; answers have what the DNS token may read".to_owned()),
+        ("DNS", dns.is_some(), "nothing; responses have what the DNS token may read".to_owned()),
     ];
     for (port, _, needs) in lines.into_iter().filter(|(_, is_open, _)| *is_open) {
         info!(port, needs, "what callers need on a port");
     }
 }
 
-/// What a caller needs on the port between nodes.
+/// The credentials that a caller needs on the port between nodes.
 fn node_port(tls: &TlsInterface, server: &str) -> String {
     let has_authorities = tls.ca_file.is_some() || tls.ca_path.is_some();
     if tls.cert_file.is_none() {

@@ -1,4 +1,4 @@
-//! What the process hands to the server: its flags, its log stream and its log level control.
+//! The parts that the process passes to the server: its flags, its log stream and its log level control.
 
 use std::sync::Arc;
 

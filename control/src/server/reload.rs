@@ -50,7 +50,7 @@ impl Reloader {
         Reloader { flags, started, hooks: Vec::new(), turn: tokio::sync::Mutex::new(()) }
     }
 
-    /// Registers a hook. `name` stands in its errors.
+    /// Registers a hook. `name` appears in its errors.
     pub fn on_reload(
         &mut self,
         name: &'static str,

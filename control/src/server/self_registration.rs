@@ -39,7 +39,7 @@ pub(super) async fn keep_registered(
             return;
         }
         if leads && !led && acl.is_enabled() {
-            // Before the node's own row: a client that sees the node can rely on the tokens.
+            // Written before the node's own row: a client that sees the node can rely on the tokens.
             let (settings, management) = (acl.settings(), acl.settings().initial_management.as_ref());
             let seed = acl::seed::command(management, acl::now());
             let seed = settings.with_secret(&cluster, seed, management).await;

@@ -44,7 +44,7 @@ pub(crate) fn http_limits(config: &Config) -> HttpLimits {
 /// How metrics are named.
 pub(crate) fn naming(config: &Config) -> Naming {
     let telemetry = &config.telemetry;
-    // Consul has the name of the host, and 0.3.0 had that of the node.
+    // Consul uses the host name here; release 0.3.0 used the node name.
     let mut hosts = telemetry.host_name.iter().cloned().chain([config.node_name.to_string()]).collect::<Vec<_>>();
     hosts.dedup();
     Naming {

@@ -68,7 +68,7 @@ impl Server {
     /// Starts a control node. It serves clients when this returns.
     ///
     /// # Errors
-    /// If the data folder or a socket cannot be used. Everything that was started is stopped again.
+    /// If the data directory or a socket cannot be used. Everything that was started is stopped again.
     pub async fn start(
         config: Config,
         listeners: Listeners,
@@ -117,7 +117,7 @@ impl Server {
         });
         let local = LocalState::open(cluster.clone(), acl.clone(), identity.clone(), state).await;
         let local = local.map_err(Error::LocalState)?;
-        // The local state has taken over what it needs.
+        // The local state has adopted its rows from the old copy of the registry, which may be deleted.
         cluster.follow_servers();
         let services = Arc::new(ConfigServices::open(
             local.clone(),
@@ -199,7 +199,7 @@ impl Server {
             stop.clone(),
         ));
         let defined = definition_rows(&config);
-        // Before the checks of the last run start again.
+        // This must precede the restart of the checks from the last run.
         checks.set_own(defined.iter().flatten().flat_map(|row| &row.checks).map(|new| &new.check));
         match defined {
             Ok(rows) => services.apply_first(rows).await,
@@ -340,12 +340,12 @@ fn tls_for_grpc(config: &Config, is_open: bool) -> Option<Arc<Tls>> {
     tls.inspect_err(|reason| warn!(reason, "gRPC with TLS (ports.grpc_tls) is not served")).ok()
 }
 
-/// Takes the permissions of other users from the data folder.
+/// Removes the permissions of other users from the data directory.
 fn secure_data_folder(config: &Config) {
     let Some(folder) = config.data_dir.as_ref().filter(|_| !config.dev) else { return };
     if let Err(error) = private_files::secure_data_folder(folder) {
         let error = &error as &dyn std::error::Error;
-        warn!(folder = %folder.display(), error, "could not restrict the data folder to this user; it contains secrets");
+        warn!(folder = %folder.display(), error, "could not restrict the data directory to this user; it contains secrets");
     }
 }
 
@@ -353,7 +353,7 @@ fn secure_data_folder(config: &Config) {
 async fn join_or_stop(cluster: Cluster, settings: ClusterSettings, stop: CancellationToken) {
     let ClusterSettings { retry_join: addresses, retry_interval, retry_max, .. } = settings;
     if !retry_join(cluster, addresses, retry_interval, retry_max, stop.clone()).await {
-        error!(tries = retry_max, "no member of retry_join answers; stopping this node");
+        error!(tries = retry_max, "no member of retry_join responds; stopping this node");
         stop.cancel();
     }
 }

@@ -1,8 +1,8 @@
-//! What changed in the answer to one question, as lines that all its streams share.
+//! The changes of the response to one query, as lines that all its streams share.
 //!
 //! The first stream that wakes after a change compares the rows with those of the last line and encodes the difference.
-//! The others find the line. Rows are compared by version, and only the changed ones if the question knows them, so a
-//! change costs little even if the answer is long.
+//! The other streams reuse the line. Rows are compared by version, and only the changed ones if the query knows them,
+//! so a change costs little even if the response is long.
 
 use std::collections::{HashMap, VecDeque};
 use std::hash::BuildHasherDefault;
@@ -17,14 +17,14 @@ use twox_hash::XxHash3_64;
 use crate::question::{Answer, BlockingQuery};
 use crate::response_cache::{AnswerAge, ResponseCache, SharedAnswer};
 
-/// The most lines that wait for slow readers, and their size in bytes. A reader that is further behind gets the whole
-/// answer.
+/// The maximum number of lines that wait for slow readers, and their size in bytes. A reader that is further behind
+/// gets the whole response.
 const LINES_MAX: usize = 256;
 const BYTES_MAX: usize = 1 << 20;
 
 type ByText<T> = HashMap<Box<str>, T, BuildHasherDefault<XxHash3_64>>;
 
-/// The feeds that have readers, by question and permissions.
+/// The feeds that have readers, by query and permissions.
 #[derive(Default)]
 pub(crate) struct ChangeFeeds {
     feeds: Arc<Mutex<ByText<Weak<Feed>>>>,
@@ -42,7 +42,7 @@ impl ChangeFeeds {
     }
 }
 
-/// The changes of one answer.
+/// The changes of one response.
 pub(super) struct Feed {
     name: Box<str>,
     feeds: Weak<Mutex<ByText<Weak<Feed>>>>,
@@ -53,7 +53,7 @@ impl Drop for Feed {
     fn drop(&mut self) {
         let Some(feeds) = self.feeds.upgrade() else { return };
         let mut feeds = feeds.lock();
-        // A successor may already have taken the name.
+        // A newer feed may already be stored under this key.
         if feeds.get(&self.name).is_some_and(|feed| feed.strong_count() == 0) {
             feeds.remove(&self.name);
         }
@@ -71,7 +71,7 @@ struct Changes {
     rows: ByText<Row>,
     /// Increases with each comparison; rows that were not seen in the last one are gone.
     round: u64,
-    /// For answers without rows: the last one.
+    /// The last response, if the query has no rows.
     last: Option<Bytes>,
     lines: VecDeque<Bytes>,
     /// How many lines were dropped, and the size of the others.
@@ -82,7 +82,7 @@ struct Changes {
 struct Row {
     version: u64,
     round: u64,
-    /// Whether the answer contains it.
+    /// Whether the response contains the row.
     is_shown: bool,
 }
 
@@ -91,7 +91,7 @@ impl Feed {
         &self.name
     }
 
-    /// Returns the lines after a position and the new position. `registry` returns the present state. Whole answers
+    /// Returns the lines after a position and the new position. `registry` returns the present state. Whole responses
     /// are shared through `answers`, which is bounded: all feeds together would hold the catalog once more, as JSON.
     pub(super) fn read(
         &self,
@@ -114,7 +114,7 @@ impl Feed {
         let end = changes.dropped + changes.lines.len() as u64;
         let due = match position.0.and_then(|read| read.checked_sub(changes.dropped)) {
             Some(read) => changes.lines.range(read as usize..).cloned().collect(),
-            // An answer without rows may have changed without its index since it was shared.
+            // A response without rows may have changed without its index since it was shared.
             None if changes.last.is_some() => vec![whole().body],
             None => vec![answers.get(&self.name, age, whole).body],
         };
@@ -123,7 +123,7 @@ impl Feed {
 }
 
 impl Changes {
-    /// Adds the line that leads to a state. Returns the whole answer if all its rows had to be encoded.
+    /// Adds the line that leads to a state. Returns the whole response if all its rows had to be encoded.
     fn advance(
         &mut self,
         age: AnswerAge,
@@ -152,7 +152,7 @@ impl Changes {
             }
             let body = encode();
             let row = Row { version, round, is_shown: body.is_some() };
-            // A row that left must not wait for a comparison of all rows, which may never come.
+            // Drop a removed row at once, instead of waiting for a comparison of all rows, which may never come.
             let before =
                 if is_partial && !row.is_shown { rows.remove(identity) } else { rows.insert(identity.into(), row) };
             match body {
@@ -212,7 +212,7 @@ impl Changes {
         }
     }
 
-    /// Puts every reader behind the lines, so that it gets the whole answer.
+    /// Discards the lines, so that every reader gets the whole response.
     fn restart(&mut self) {
         self.dropped += self.lines.len() as u64 + 1;
         self.lines.clear();
@@ -223,7 +223,7 @@ impl Changes {
 fn whole_answer(question: &dyn BlockingQuery, registry: &Registry, access: &Access) -> Bytes {
     match question.answer(registry, access) {
         Answer::Json(body) => body,
-        // Nothing was found, or the answer is a text that says so.
+        // Nothing was found, or the response is a text that says so.
         Answer::Absent | Answer::Ready(_) => Bytes::from_static(b"null"),
     }
 }

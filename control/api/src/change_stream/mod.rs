@@ -1,8 +1,9 @@
-//! Change streams: a read with `Accept: application/x-ndjson` does not end. Its first line is the whole answer, and each
-//! later one is what changed.
+//! Change streams: a read with `Accept: application/x-ndjson` does not end. Its first line is the whole response, and
+//! each later one is what changed.
 //!
-//! All streams with the same question and the same permissions share one [`Feed`], which finds each change once and encodes
-//! it once. A stream only remembers which of the feed's lines it has sent. `control/docs/streams.md` has the format.
+//! All streams with the same query and the same permissions share one [`Feed`], which finds each change once and
+//! encodes it once. A stream only remembers which of the feed's lines it has sent. `control/docs/streams.md` has the
+//! format.
 
 mod feed;
 
@@ -45,7 +46,7 @@ pub(crate) fn is_accepted(header: &HeaderValue) -> bool {
     kinds.any(|kind| kind.trim().eq_ignore_ascii_case(MEDIA_TYPE))
 }
 
-/// Starts a stream. The route, its argument and the parameters name the question.
+/// Starts a stream. The route, its argument and the parameters identify the query.
 pub(crate) async fn open(call: &Call<'_>, options: &ReadOptions, question: StreamedQuery) -> Result<Response, Failure> {
     let api = call.api.shared()?;
     let mut topics = question.topics();
@@ -84,7 +85,7 @@ pub(crate) async fn open(call: &Call<'_>, options: &ReadOptions, question: Strea
     Ok(response)
 }
 
-/// The parameters that do not change the answer are left out, so that more streams share a feed.
+/// The parameters that do not change the response are left out, so that more streams share a feed.
 fn stream_name(call: &Call<'_>) -> String {
     const APART: [&str; 8] = ["index", "wait", "token", "stale", "consistent", "cached", "max_stale", "pretty"];
     let is_apart = |pair: &&str| APART.contains(&pair.split('=').next().unwrap_or_default());
@@ -93,7 +94,7 @@ fn stream_name(call: &Call<'_>) -> String {
     format!("{}\n{}\n{}", call.route, call.rest, pairs.join("&"))
 }
 
-/// The version of a row that consists of parts with their own: equal only if all of them are.
+/// Combines the versions of a row's parts. The result is equal only if all parts are equal.
 pub(crate) fn version(parts: impl Iterator<Item = u64>) -> u64 {
     parts.fold(0, |sum: u64, part| (sum.rotate_left(5) ^ part).wrapping_mul(0x9E37_79B9_7F4A_7C15))
 }
@@ -110,9 +111,10 @@ struct Lines {
     /// When the last line was sent.
     sent: Instant,
     end: Instant,
-    /// Ends no later than the silence and the stream. A line does not move it, because all timers share a lock.
+    /// A timer that fires no later than the next keepalive or the end of the stream. Sending a line does not reset it,
+    /// because all timers share a lock.
     timer: Pin<Box<Sleep>>,
-    /// Of a token that is not shared, because each wait takes its lock.
+    /// Belongs to a cancellation token of this stream alone, because each wait locks the token.
     stopped: Pin<Box<WaitForCancellationFutureOwned>>,
     /// Counts the stream among the blocked reads.
     _waits: GaugeGuard,
@@ -126,7 +128,7 @@ enum Wake {
 }
 
 impl Lines {
-    /// Waits for the next lines; `None` ends the stream. The client asks again, and learns why if it has to.
+    /// Waits for the next lines; `None` ends the stream. The client reconnects, and then receives any error.
     async fn next(&mut self) -> Option<Vec<Bytes>> {
         let mut is_first = self.feed.is_none();
         loop {
@@ -175,7 +177,7 @@ impl Lines {
             Some(rights) => &format!("{}\n{rights}", self.name),
             None => &self.name,
         };
-        // With other permissions, another feed tells the whole answer.
+        // After a change of permissions, another feed sends the whole response.
         let (feed, position) = match self.feed.take().filter(|(feed, _)| feed.name() == name) {
             Some(kept) => kept,
             None => (self.api.feeds.get(name), Position::default()),
@@ -188,7 +190,7 @@ impl Lines {
         Some(due)
     }
 
-    /// Tells that there is nothing new, and how fresh that is.
+    /// A keepalive line, which states how fresh the state is.
     async fn idle_line(&self) -> Option<Bytes> {
         let view = self.api.cluster.query_within(Consistency::Stale, None).await.ok()?;
         let (index, known_leader) = (self.question.index(&view.registry).on_wire(), view.known_leader);

@@ -20,10 +20,10 @@ use twox_hash::XxHash3_64;
 
 static FILES: Dir<'static> = include_dir!("$CARGO_MANIFEST_DIR/console");
 
-/// The folder of the files in the URL. Its next part is [`VERSION`], so browsers may keep them forever.
+/// The directory of the files in the URL. Its next part is [`VERSION`], so browsers may keep them forever.
 const ASSETS: &str = "assets/";
 
-/// Names the state of all files.
+/// Identifies the content of all files.
 static VERSION: LazyLock<String> = LazyLock::new(|| {
     if cfg!(debug_assertions) {
         return "dev".to_owned();
@@ -49,7 +49,7 @@ fn file(name: &str) -> Option<Bytes> {
     FILES.get_file(path).map(|file| Bytes::from_static(file.contents()))
 }
 
-/// Answers a path below `/ui/`.
+/// Responds to a path below `/ui/`.
 pub(crate) fn respond(path: &str) -> Response<Bytes> {
     match path.strip_prefix(ASSETS).and_then(|rest| rest.split_once('/')) {
         Some((version, name)) => asset(version, name),
@@ -57,7 +57,7 @@ pub(crate) fn respond(path: &str) -> Response<Bytes> {
     }
 }
 
-/// One of the files.
+/// Serves one file.
 fn asset(version: &str, name: &str) -> Response<Bytes> {
     let Some(content) = file(name) else {
         return failure(StatusCode::NOT_FOUND, format!("the console has no file {name:?}"));
@@ -101,7 +101,8 @@ fn page(view: &str) -> Response<Bytes> {
     response
 }
 
-/// Only files of this server, and the import map of the page, which browsers accept only inline. It is named by its hash.
+/// The content security policy allows only files of this server, and the import map of the page, which browsers accept
+/// only inline. The map is allowed by its hash.
 fn policy(page: &str) -> HeaderValue {
     let map = page.split_once("<script type=\"importmap\">").and_then(|(_, rest)| rest.split_once("</script>"));
     let hash = ring::digest::digest(&ring::digest::SHA256, map.map_or("", |(map, _)| map).as_bytes());

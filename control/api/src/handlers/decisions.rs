@@ -81,7 +81,7 @@ pub(crate) const ROUTES: &[Route] = &[
     },
 ];
 
-/// What operators decided about an instance or a node.
+/// Operators' decisions about an instance or a node.
 #[derive(Serialize, JsonSchema)]
 #[serde(rename_all = "PascalCase")]
 struct Decision {
@@ -98,7 +98,7 @@ struct Decision {
     weight: Option<u16>,
     /// The weight while a check is in warning, if it is set.
     warning_weight: Option<u16>,
-    /// Whether it is registered at present.
+    /// Whether the instance or node is registered at present.
     registered: bool,
     /// How long the decisions outlast the registration, for example `24h0m0s`.
     forget_after: String,
@@ -175,7 +175,8 @@ async fn end(call: &Call<'_>, verb: DecisionVerb) -> Result<Response, Failure> {
 
 async fn write(call: &Call<'_>, command: DecisionCommand) -> Result<Response, Failure> {
     let cluster = &call.api.cluster;
-    // With a stored decision, a server that is down and has stated nothing must be upgraded in any case.
+    // Once a decision is stored, every server must read decisions anyway, so a server that is down does not block the
+    // write.
     let is_in_use = cluster.registry().decisions().next().is_some();
     if !is_in_use && !cluster.all_read(DECISION_COMMANDS, STATEMENTS_MAX).await {
         return Err(Failure::NeedsUpgrade);

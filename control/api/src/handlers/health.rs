@@ -70,7 +70,7 @@ struct ServiceHealth {
     /// Whether only mesh proxies of the service are wanted.
     connect: bool,
     passing: bool,
-    /// Whether the answer includes the instances' ordinals.
+    /// Whether the response includes the instances' ordinals.
     slots: bool,
     central: CentralConfig,
     options: ReadOptions,
@@ -80,7 +80,7 @@ struct ServiceHealth {
 }
 
 impl ServiceHealth {
-    /// The instances that the question and the caller's permissions select.
+    /// The instances that the query and the caller's permissions select.
     fn selected<'a>(
         &'a self,
         registry: &'a Registry,
@@ -174,7 +174,7 @@ impl BlockingQuery for ServiceHealth {
         let service = registry.service_row(&self.name).filter(|_| self.has_rows() && !self.connect);
         let Some(changed) = service.and_then(|service| service.changed_since(index)) else { return false };
         for (name, id) in changed {
-            // The node may be back with its name in other letters, and the instance as one of another service.
+            // The node may have returned with its name in another case, and the instance may belong to another service.
             let node = registry.node(name).filter(|node| node.name == *name);
             let instance =
                 registry.instance(name, id.as_str()).filter(|row| row.service.folded() == self.name.folded());
@@ -281,7 +281,7 @@ impl BlockingQuery for CheckList {
 }
 
 impl CheckList {
-    /// The checks that the question and the caller's permissions select.
+    /// The checks that the query and the caller's permissions select.
     fn selected<'a>(&'a self, registry: &'a Registry, access: &'a Access) -> impl Iterator<Item = &'a Arc<Check>> {
         let meta = &self.options.node_meta;
         let on_wanted_node =

@@ -98,7 +98,7 @@ impl BlockingQuery for One {
     }
 
     fn for_stream(&self) -> Option<StreamedQuery> {
-        // A raw value is no JSON.
+        // A raw value is not JSON.
         if self.raw { None } else { Some(Arc::new(self.clone())) }
     }
 
@@ -124,7 +124,7 @@ struct Tree {
     pretty: bool,
 }
 
-/// What the answer contains.
+/// What the response contains.
 #[derive(Clone)]
 enum Show {
     /// Keys with their values.
@@ -139,7 +139,7 @@ impl BlockingQuery for Tree {
     }
 
     /// As in Consul, a wait for a prefix without keys ends with a change below the part of it that other keys share.
-    /// Applications rely on it: they wait for a folder that does not exist, beside one that does.
+    /// Applications rely on it: they wait for a prefix that does not exist, beside one that does.
     fn wait_topics(&self, registry: &Registry) -> Vec<Topic> {
         vec![Topic::KeyPrefix(registry.kv_shared_prefix(&self.prefix).into())]
     }

@@ -1,4 +1,5 @@
-//! `/v1/resolve/…`: whom a client would call, and why not the others, as the command `resolve` tells it.
+//! `/v1/resolve/…`: the instances that a client would call, and why it skips the others, as the command `resolve` shows
+//! them.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -64,7 +64,7 @@ async fn restore(call: &mut Call<'_>) -> Result<Response, Failure> {
     }
     call.api.cluster.restore(&unpacked.state).await?;
     register_again(call).await?;
-    info!(bytes, "replaced the registry by that of a snapshot");
+    info!(bytes, "replaced the registry with a snapshot");
     Ok(reply::empty())
 }
 

@@ -56,7 +56,7 @@ async fn read(call: &mut Call<'_>) -> Result<Response, Failure> {
     Ok(response)
 }
 
-/// Whether an instance or its node has a critical check, as maintenance is one.
+/// Whether an instance or its node has a critical check; maintenance counts as one.
 fn is_critical(registry: &Registry, node: &str, id: &str) -> bool {
     let (Ok(node), Ok(id)) = (NodeName::parse(node), InstanceId::parse(id)) else { return false };
     let mut checks = registry.checks_of(&node, &id).chain(registry.checks_of(&node, &InstanceId::none()));

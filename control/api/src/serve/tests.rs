@@ -7,7 +7,7 @@ use tokio::task::JoinHandle;
 use super::*;
 use crate::reply;
 
-/// Client pools keep connections, and some clients repeat no write that meets a closed one.
+/// Client pools keep connections, and some clients do not retry a write on a closed connection.
 #[tokio::test(start_paused = true)]
 async fn an_idle_connection_stays_open_for_hours() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -32,8 +32,8 @@ async fn an_idle_connection_stays_open_for_hours() {
     assert!(served.await.unwrap().is_err(), "the server ends the connection");
 }
 
-/// A client of a server that repeats the path in each response. A request for `/wait` is answered when the
-/// returned sender is used.
+/// A client of a server that repeats the path in each response. A request for `/wait` completes when the returned
+/// sender is used.
 fn connect(stop: &CancellationToken) -> (DuplexStream, mpsc::Sender<()>, JoinHandle<io::Result<()>>) {
     let ((client, stream), (release, released)) = (tokio::io::duplex(1 << 20), mpsc::channel(1));
     let (stop, released) = (stop.clone(), tokio::sync::Mutex::new(released));

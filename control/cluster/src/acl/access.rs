@@ -19,7 +19,7 @@ pub fn of_check(check: &Check) -> (Resource, &str) {
     }
 }
 
-/// What one caller may do in one state of the registry.
+/// The permissions of one caller in one state of the registry.
 #[derive(Debug, Default)]
 pub struct Access {
     /// `None` allows everything: access control is off.
@@ -129,7 +129,7 @@ impl Access {
         Denial { accessor, resource, name: name.into(), level }
     }
 
-    /// Whether [`Self::allows`] has denied anything, so that the answer is incomplete.
+    /// Whether [`Self::allows`] has denied anything, so that the response is incomplete.
     #[must_use]
     pub fn left_out(&self) -> bool {
         self.left_out.load(Ordering::Relaxed)

@@ -1,7 +1,7 @@
 //! The tokens that this node uses for its own requests, and for callers without a token.
 //!
 //! They come from the settings and can be replaced over HTTP. With token persistence they are stored in the data
-//! folder, readable by the owner only; stored tokens take precedence over the settings.
+//! directory, readable by the owner only; stored tokens take precedence over the settings.
 
 use std::collections::BTreeMap;
 use std::io;

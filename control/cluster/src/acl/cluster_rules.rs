@@ -19,7 +19,7 @@ pub struct AccessRules {
 /// What a node knows of the leader's settings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum LeaderRules {
-    /// No leader has answered yet.
+    /// No leader has responded yet.
     #[default]
     Unknown,
     /// This node's own settings apply: it leads, or the leader runs release 0.3.0, which does not tell its settings.
@@ -47,7 +47,7 @@ impl AccessRules {
         }
     }
 
-    /// What applies where no rule matches.
+    /// The default policy, for requests that no rule matches.
     #[must_use]
     pub(super) fn fallback(self) -> Fallback {
         if self.enabled && self.denies_by_default { Fallback::Deny } else { Fallback::Allow }

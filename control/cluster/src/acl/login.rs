@@ -22,7 +22,7 @@ use serde_json::{Map, Value as Json};
 
 use super::{AclSettings, Secret, seed};
 
-/// The most public keys of one auth method, and the longest JWT, in bytes.
+/// The maximum number of public keys of one auth method, and the longest JWT, in bytes.
 const KEYS_MAX: usize = 16;
 const PROOF_MAX: usize = 16 * 1024;
 /// Default distance of a missing expiry or start of a JWT from the other times that it has.

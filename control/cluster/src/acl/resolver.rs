@@ -24,9 +24,9 @@ use super::secret::{same, sha256};
 use super::{AgentTokens, Secret, SharedTokens, TokenUse, UnwritableTokens, expiry};
 use crate::Cluster;
 
-/// The most tokens in the cache.
+/// The maximum number of tokens in the cache.
 const CACHED_MAX: usize = 8192;
-/// The most parsed policies in the cache.
+/// The maximum number of parsed policies in the cache.
 const PARSED_MAX: usize = 4096;
 
 /// Settings of access control.
@@ -34,7 +34,7 @@ const PARSED_MAX: usize = 4096;
 pub struct AclSettings {
     /// Whether access control is on.
     pub enabled: bool,
-    /// What applies where no rule matches.
+    /// The default policy, for requests that no rule matches.
     pub fallback: Fallback,
     /// Whether listing keys needs the permission `key:list`, instead of leaving out unreadable keys.
     pub key_list_policy: bool,
@@ -65,7 +65,7 @@ pub struct UnknownToken;
 pub struct Acl {
     settings: AclSettings,
     leader: RwLock<LeaderRules>,
-    /// Where to see whether the cluster has tokens, until the leader has answered.
+    /// Shows whether the cluster has tokens, until the leader has responded.
     cluster: Option<Cluster>,
     anonymous: SecretHash,
     tokens: SharedTokens,
@@ -110,8 +110,8 @@ impl Acl {
         })
     }
 
-    /// Connects access control to the cluster. Until the leader has answered, a registry with the built-in policies counts
-    /// as one that denies by default.
+    /// Connects access control to the cluster. Until the leader has responded, a registry with the built-in policies
+    /// counts as one that denies by default.
     #[must_use]
     pub fn in_cluster(self, cluster: Cluster) -> Acl {
         if cluster.is_leader() {
@@ -165,14 +165,14 @@ impl Acl {
         self.rules().enabled
     }
 
-    /// What applies where no rule matches.
+    /// The default policy, for requests that no rule matches.
     #[must_use]
     pub fn fallback(&self) -> Fallback {
         self.rules().fallback()
     }
 
-    /// The token that a caller acts with, for a request that another node answers: its own, this node's default token, or
-    /// the anonymous one.
+    /// The token that a caller acts with, for a request that another node handles: its own, this node's default token,
+    /// or the anonymous one.
     #[must_use]
     pub fn token_of(&self, given: Option<&Secret>) -> Secret {
         given.cloned().unwrap_or_else(|| self.tokens.effective(TokenUse::Default))
@@ -209,7 +209,7 @@ impl Acl {
         self.fallback() == Fallback::Allow || self.hash_for(TokenUse::Default).is_some()
     }
 
-    /// What it depends on.
+    /// The settings of this node.
     #[must_use]
     pub fn settings(&self) -> &AclSettings {
         &self.settings
@@ -246,14 +246,14 @@ impl Acl {
         self.access(registry, Some(token)).unwrap_or_else(|UnknownToken| self.no_access())
     }
 
-    /// Whether this node has a token in its copy of the registry. Cheaper than [`Self::access`], and not counted as one.
+    /// Whether this node has a token in its copy of the registry. Cheaper than [`Self::access`].
     #[must_use]
     pub fn knows(&self, registry: &Registry, token: &Secret) -> bool {
         let hash = token.hash();
         registry.acl_token_of(&hash).is_some() || self.recovers(&hash) || same(&hash, &self.anonymous)
     }
 
-    /// Whether it is the token with which the operator of this node may act without a leader.
+    /// Whether the hash belongs to the recovery token, with which an operator may act without a leader.
     fn recovers(&self, hash: &SecretHash) -> bool {
         self.hash_for(TokenUse::AgentRecovery).is_some_and(|recovery| same(&recovery, hash))
     }
@@ -307,7 +307,7 @@ impl Acl {
         self.tokens.0.read().get(token_use).map(Secret::hash)
     }
 
-    /// The token for a use, or its replacement.
+    /// The hash of the token for a use; if none is set, of the default token or the anonymous token.
     fn token_or_default(&self, token_use: TokenUse) -> SecretHash {
         let hash = self.hash_for(token_use).or_else(|| self.hash_for(TokenUse::Default));
         hash.unwrap_or(self.anonymous)

@@ -13,7 +13,7 @@ use uuid::Uuid;
 
 use super::{Secret, digest};
 
-/// The command that creates those that are missing.
+/// The command that creates the built-in rows that are missing.
 #[must_use]
 pub fn command(initial_management: Option<&Secret>, now: Duration) -> AclCommand {
     let policies = [

@@ -14,7 +14,7 @@ use super::vivaldi::Vivaldi;
 
 /// The first byte of every message: the format version.
 const FORMAT: u8 = 1;
-/// The most requests that wait for a response; no further ones are sent.
+/// The maximum number of requests that wait for a response; no further ones are sent.
 const PENDING_MAX: usize = 64;
 /// How long a response may take.
 const RESPONSE_MAX: Duration = Duration::from_secs(10);

@@ -11,7 +11,7 @@ pub enum JoinError {
     Address {
         /// The input.
         address: String,
-        /// What is wrong with it.
+        /// Why the address is invalid.
         reason: String,
     },
     /// No usable response from the address.

@@ -57,7 +57,7 @@ impl Gossip {
         Ok(())
     }
 
-    /// What this node knows about the cluster.
+    /// This node's view of the cluster.
     pub(super) async fn cluster_state(&self) -> Result<ClusterState, JoinError> {
         let (answer, state) = oneshot::channel();
         self.request(TaskRequest::GetState(answer)).await?;

@@ -18,9 +18,9 @@ use tracing::warn;
 
 use crate::private_files;
 
-/// The most keys in a keyring.
+/// The maximum number of keys in a keyring.
 pub(super) const KEYS_MAX: usize = 16;
-/// The file in the data folder that stores the keys.
+/// The file in the data directory that stores the keys.
 const FILE: &str = "gossip.keys";
 const PLAIN: u8 = 0;
 const ENCRYPTED: u8 = 1;
@@ -97,7 +97,7 @@ impl Key {
 pub struct KeyringOptions<'a> {
     /// The configured key, in base64; without one, gossip is not encrypted.
     pub key: Option<&'a str>,
-    /// The data folder, which stores the keys.
+    /// The data directory, which stores the keys.
     pub data_dir: Option<&'a Path>,
     /// Whether to accept unencrypted messages too, while a cluster migrates to encryption.
     pub accept_plain: bool,

@@ -18,7 +18,8 @@ pub struct KeyReport {
     pub primary: BTreeMap<String, usize>,
     /// The number of members that were asked.
     pub members: usize,
-    /// The same for the servers alone, which Consul's clients know as the WAN pool. `None` if only this node was asked.
+    /// The report for the servers alone, which Consul's clients know as the WAN pool. `None` if only this node was
+    /// asked.
     pub servers: Option<Box<KeyReport>>,
 }
 

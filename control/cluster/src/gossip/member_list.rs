@@ -18,13 +18,13 @@ pub(super) const LEFT_RETENTION: Duration = Duration::from_secs(24 * 3600);
 /// The status of a member. Consul's clients know the numbers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum MemberStatus {
-    /// It is up.
+    /// The member is up.
     Alive = 1,
-    /// It is up, and is leaving: it announced that itself, or an operator ordered it.
+    /// The member is up, and is leaving: it announced that itself, or an operator ordered it.
     Leaving = 2,
-    /// It announced that it leaves, and is down.
+    /// The member announced that it leaves, and is down.
     Left = 3,
-    /// It is down without having announced it.
+    /// The member is down without having announced it.
     Failed = 4,
 }
 
@@ -46,7 +46,7 @@ impl MemberStatus {
 pub struct Member {
     /// The node name.
     pub name: NodeName,
-    /// What the member states about itself.
+    /// The member's description of itself.
     pub info: MemberInfo,
     /// The status.
     pub status: MemberStatus,

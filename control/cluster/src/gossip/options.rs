@@ -1,4 +1,4 @@
-//! What the gossip task is started with.
+//! The settings and sockets of the gossip task.
 
 use std::sync::Arc;
 use std::time::Duration;

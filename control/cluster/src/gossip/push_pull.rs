@@ -26,9 +26,9 @@ const EXCHANGE_MAX: Duration = Duration::from_secs(5);
 
 /// A member closes the connection when it cannot read the request.
 const NO_ANSWER: &str =
-    "the other node closed the connection without an answer; check that `encrypt` is the same on both";
+    "the other node closed the connection without a response; check that `encrypt` is the same on both";
 
-/// What a node knows about the cluster.
+/// A node's view of the cluster.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct ClusterState {
     /// The node that sends it.
@@ -56,7 +56,7 @@ pub enum KeyOperation {
     Remove,
 }
 
-/// The beginning of the reason for which a node is refused whose identity a running member has.
+/// The prefix of the error text for a node that has the identity of a running member.
 pub(super) const DUPLICATE: &str = "the identity of this node";
 
 /// A request to another member.
@@ -97,7 +97,7 @@ pub(super) async fn send<S: AsyncRead + AsyncWrite + Unpin>(
     within_limit(exchange).await
 }
 
-/// Answers the request of one connection.
+/// Responds to the request of one connection.
 pub(super) async fn serve<F: Future<Output = Response>>(
     keyring: &Arc<Keyring>,
     statements: &Statements,

@@ -1,4 +1,4 @@
-//! The TCP side of gossip: answers requests for member lists and keyring operations.
+//! The TCP side of gossip: responds to requests for member lists and keyring operations.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use super::push_pull::{self, DUPLICATE, Request, Response};
 use super::task::TaskRequest;
 use crate::sockets::Listener;
 
-/// The most connections at a time; further ones wait.
+/// The maximum number of connections at a time; further ones wait.
 const CONNECTIONS_MAX: usize = 64;
 /// The pause after a failed accept.
 const ACCEPT_RETRY: Duration = Duration::from_millis(50);
@@ -53,8 +53,8 @@ pub(super) async fn run(gossip: Gossip, listener: Box<dyn Listener>, stop: Cance
     }
 }
 
-/// Another member that has the identity of a node, and answers. One that does not answer has probably restarted at another
-/// address.
+/// Finds another running member with the identity of a node. A member that does not respond has probably restarted at
+/// another address.
 async fn identity_holder(gossip: &Gossip, node: &MemberInfo) -> Option<MemberInfo> {
     let members = gossip.members();
     let same = |known: &&Member| {
@@ -84,7 +84,7 @@ async fn answer(gossip: &Gossip, request: Request) -> Response {
             };
             if let Some(holder) = identity_holder(gossip, &theirs.sender).await {
                 return refused(format!(
-                    "{DUPLICATE}, {}, is in use by member {} at {}; if its data folder is a copy, delete it",
+                    "{DUPLICATE}, {}, is in use by member {} at {}; if its data directory is a copy, delete it",
                     theirs.sender.node_id, holder.name, holder.gossip
                 ));
             }

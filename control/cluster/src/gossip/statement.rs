@@ -33,7 +33,7 @@ pub struct Statement {
     pub reads: u32,
 }
 
-/// A statement on its way. It is encoded, so that members pass on what only later releases can read.
+/// A statement in transit. It stays encoded, so that members also forward fields that only later releases can read.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct Row {
     /// The member's identity in the Raft log.
@@ -105,7 +105,7 @@ impl Statements {
         for row in received {
             let is_newer = rows.get(&row.raft_id).is_none_or(|known| known.revision < row.revision);
             if row.raft_id == self.own {
-                // An earlier process of this node, whose clock was ahead.
+                // The statement comes from an earlier process of this node, whose clock was ahead.
                 if let Some(own) = rows.get_mut(&self.own).filter(|own| own.statement != row.statement && is_newer) {
                     own.revision = row.revision.saturating_add(1);
                 }
@@ -115,7 +115,7 @@ impl Statements {
         }
     }
 
-    /// Drops the statements of nodes that are no members.
+    /// Drops the statements of nodes that are not members.
     pub(super) fn retain(&self, is_member: impl Fn(u64) -> bool) {
         self.rows.write().retain(|id, _| *id == self.own || is_member(*id));
     }

@@ -37,7 +37,7 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 const STAY_DELAY: Duration = Duration::from_secs(1);
 /// The time between two removals of members that have been down for longer than their retention.
 const REMOVAL_INTERVAL: Duration = Duration::from_secs(60);
-/// The most members that wait to be removed when they are down.
+/// The maximum number of members that wait to be removed when they are down.
 const PRUNE_MAX: usize = 1024;
 
 /// A request to the task.
@@ -72,7 +72,7 @@ pub(super) struct GossipTask {
     socket: Arc<dyn Datagrams>,
     keyring: Arc<Keyring>,
     statements: Statements,
-    /// The members to which the statement of this node is to be sent.
+    /// Recipients of this node's statement.
     statement_to: Vec<SocketAddr>,
     broadcasts: BroadcastReceiver,
     members: MemberList,
@@ -208,7 +208,8 @@ impl GossipTask {
         }
     }
 
-    /// When to wake for the timers. The one for gossip waits while there is no news, and then fires together with another.
+    /// The next wake-up for timers. While there is nothing to send, the gossip timer is delayed until another timer
+    /// fires.
     fn next_timer(&self) -> Option<Instant> {
         let has_news = self.foca.updates_backlog() + self.foca.custom_broadcast_backlog() > 0;
         let mut needed = self.timers.iter().filter(|(_, timer)| has_news || !matches!(timer, Timer::PeriodicGossip(_)));
@@ -226,7 +227,7 @@ impl GossipTask {
         }
     }
 
-    /// Handles a request. A sender that no longer waits for its answer is ignored.
+    /// Handles a request. A sender that no longer waits for its response is ignored.
     fn handle(&mut self, request: TaskRequest) {
         match request {
             TaskRequest::GetState(answer) => {
@@ -286,7 +287,7 @@ impl GossipTask {
         if !theirs.is_empty() && !ours.is_empty() && theirs != ours {
             return Err(format!(
                 "member {} belongs to the cluster {theirs}, and {} to {ours}; to move a node to another cluster, delete \
-                 its data folder",
+                 its data directory",
                 sender.name, local.name
             ));
         }
@@ -312,8 +313,8 @@ impl GossipTask {
         merged.map_err(|error| format!("the member list is malformed: {error}"))
     }
 
-    /// Takes a higher incarnation than the one by which others know this node: members ignore what has a lower one, for
-    /// example because the clock was set back since an earlier start.
+    /// Takes a higher incarnation than the one by which others know this node: members ignore messages with a lower
+    /// one, for example because the clock was set back since an earlier start.
     fn surpass_earlier_process(&mut self, members: &[FocaMember<MemberInfo>], rows: &[MemberRow]) {
         let local = self.foca.identity();
         let known = members.iter().map(FocaMember::id).chain(rows.iter().map(|row| &row.info));

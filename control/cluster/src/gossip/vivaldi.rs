@@ -25,7 +25,7 @@ const GRAVITY_RADIUS: f64 = 150.0;
 const EPSILON: f64 = 1e-6;
 /// Longer round-trip times are ignored.
 const RTT_MAX: Duration = Duration::from_secs(10);
-/// The most links in memory; a new one replaces the one measured longest ago.
+/// The maximum number of links in memory; a new one replaces the one measured longest ago.
 const LINKS_MAX: usize = 1024;
 
 /// A point or a direction in the space.

@@ -1,8 +1,8 @@
 //! The id of the cluster, by which servers of two clusters refuse each other.
 //!
-//! The first leader makes it. Every other node takes over the one that its leader states, and stores it in its data folder,
-//! because the leader in its own log decides to which cluster a node belongs. A cluster that release 0.3.0 started gets its
-//! id from the first leader of a later release.
+//! The first leader makes it. Every other node takes over the one that its leader states, and stores it in its data
+//! directory, because the leader in its own log decides to which cluster a node belongs. A cluster that release 0.3.0
+//! started gets its id from the first leader of a later release.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -14,7 +14,7 @@ use tracing::{info, warn};
 use crate::handle::Cluster;
 use crate::private_files;
 
-/// The file in the data folder.
+/// The file in the data directory.
 const FILE: &str = "cluster-id";
 /// How often the statement of the leader is compared with the stored id.
 const INTERVAL: Duration = Duration::from_secs(1);

@@ -22,7 +22,7 @@ const INTERVAL_MIN: Duration = Duration::from_secs(15);
 /// How many coordinates all nodes together write per second, as long as each has its turn within `INTERVAL_LONG`.
 const RATE: u32 = 2;
 const INTERVAL_LONG: Duration = Duration::from_secs(120);
-/// The same in larger clusters, at most.
+/// The maximum of that rate in larger clusters.
 const RATE_MAX: u32 = 64;
 /// The least distance from the written coordinate that is worth a write: in seconds, and as a share of the distance
 /// from the origin.

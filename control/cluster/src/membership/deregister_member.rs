@@ -1,7 +1,7 @@
 //! Removes the node of a member from the catalog: the member left, or another one has its name.
 //!
-//! What applications keep registered on the node stays, because their life does not depend on its agent, and the node stays
-//! with it, without the identity of the member.
+//! Services that applications keep registered on the node stay, because they do not depend on its agent. The node then
+//! stays too, without the identity of the member.
 
 use callboard_proto::text::Text;
 use callboard_proto::{InstanceId, Node, NodeName};
@@ -26,9 +26,9 @@ impl Cluster {
 
 /// The commands of a removal.
 struct Removal {
-    /// In any order.
+    /// Commands that may be applied in any order.
     first: Vec<Command>,
-    /// After the others.
+    /// The command that follows all others.
     last: Command,
 }
 

@@ -12,9 +12,9 @@ use crate::gossip::{Member, MemberList};
 use crate::handle::Cluster;
 use crate::private_files;
 
-/// The file in the data folder: a list of addresses.
+/// The file in the data directory: a list of addresses.
 const FILE: &str = "members.json";
-/// The most addresses in the file. A few suffice to find all members.
+/// The maximum number of addresses in the file. A few suffice to find all members.
 const ADDRESSES_MAX: usize = 32;
 /// How long changes of the member list are collected.
 const COLLECT: Duration = Duration::from_millis(500);

@@ -1,4 +1,4 @@
-//! Leaving the cluster: this node, in good order, or another member on an operator's request.
+//! Leaving the cluster: this node, gracefully, or another member on an operator's request.
 //!
 //! A leaving node announces it first, so that the leader does not register it again. It then gives up leadership, has
 //! itself removed from the Raft cluster and the catalog, and declares itself down. Each step has a short time limit,

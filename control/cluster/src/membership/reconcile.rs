@@ -123,7 +123,7 @@ async fn run_autopilot(cluster: &Cluster, members: &MemberList, names: &HashMap<
 /// Passes the addresses of the members to the client for internal requests.
 fn update_addresses(cluster: &Cluster, members: &MemberList) {
     let status = cluster.status();
-    // What a member says about itself does not make a voter an agent.
+    // A voter counts as a server, even if it describes itself as a client agent.
     let is_voter = |id: u64| status.voters.iter().any(|voter| voter.id == id);
     let known: HashMap<u64, PeerAddress> = members
         .iter()
@@ -167,11 +167,11 @@ async fn admit(cluster: &Cluster, member: &Member, seen_for: Duration) -> bool {
     let info = &member.info;
     let stated = cluster.gossip.statement(info.raft_id);
     if stated.as_ref().is_some_and(|statement| statement.observes) {
-        // It was a learner before its upgrade.
+        // The member was a learner before its upgrade.
         let removed = cluster.remove_from_raft(info.raft_id).await;
         return succeeded(removed, "removing a client agent from the Raft cluster failed; retrying");
     }
-    // Its statement may follow the news of the member. Release 0.3.0 sends none.
+    // The statement may arrive after gossip reports the member. Release 0.3.0 sends none.
     if stated.is_none() && !info.is_server() && seen_for < STATEMENT_WAIT {
         return false;
     }

@@ -1,4 +1,4 @@
-//! A server's answer to a client agent that asks for its excerpt of the registry.
+//! A server's response to a client agent that asks for its excerpt of the registry.
 
 use std::hash::Hasher as _;
 use std::time::Duration;

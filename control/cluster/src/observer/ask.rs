@@ -1,4 +1,4 @@
-//! What a client agent without a copy of the registry has a server answer.
+//! The requests that a client agent without a copy of the registry sends to servers.
 
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering;
@@ -34,7 +34,7 @@ impl Cluster {
         known || self.registry().acl_policy(MANAGEMENT).is_some()
     }
 
-    /// Has servers tell this node from now on what it needs, if it has no copy of the registry. Until then,
+    /// Starts to fetch this node's excerpt from the servers, if the node has no copy of the registry. Until then,
     /// [`Self::registry`] is the copy from the time when it kept one, which is deleted here.
     pub fn follow_servers(&self) {
         let Some(feed) = &self.forwarder.feed else { return };
@@ -68,7 +68,7 @@ impl Cluster {
         }
     }
 
-    /// Has a server answer an HTTP request that changes nothing. The answer is not older than earlier ones.
+    /// Has a server respond to an HTTP request that changes nothing. The response is not older than earlier ones.
     ///
     /// # Errors
     /// [`Error::NoLeader`] if the server cannot be reached or is not ready. The next attempt asks another one.
@@ -82,7 +82,7 @@ impl Cluster {
         request.headers_mut().insert(LOG_INDEX, HeaderValue::from(shown));
         match self.forwarder.client.ask_over_http(server, request, timeout).await {
             Ok(mut response) => {
-                // Without the index, the server was not ready to answer.
+                // Without the index, the server was not ready to respond.
                 let index = response.headers_mut().remove(LOG_INDEX).ok_or(Error::NoLeader)?;
                 let index = index.to_str().ok().and_then(|index| index.parse().ok()).unwrap_or(0);
                 self.forwarder.shown.fetch_max(index, Ordering::Relaxed);
@@ -92,7 +92,7 @@ impl Cluster {
         }
     }
 
-    /// Has a server answer a question about a name, with the permissions of a token.
+    /// Has a server look up a DNS name, with the permissions of a token.
     ///
     /// # Errors
     /// [`Error::NoLeader`] if the server cannot be reached. The next attempt asks another one.
@@ -108,7 +108,7 @@ impl Cluster {
     }
 
     fn left(&self, server: SocketAddr, error: &RpcError) -> Error {
-        debug!(%server, error = error as &dyn std::error::Error, "a server did not answer; asking another one");
+        debug!(%server, error = error as &dyn std::error::Error, "a server did not respond; asking another one");
         if let Some(feed) = &self.forwarder.feed {
             feed.servers.failed(server, Instant::now());
         }

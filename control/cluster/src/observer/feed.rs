@@ -1,4 +1,4 @@
-//! Keeps a client agent's excerpt of the registry current, and tells the other parts of the node who leads.
+//! Keeps a client agent's excerpt of the registry current, and tells the other parts of the node which server leads.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -18,14 +18,14 @@ use crate::acl::Secret;
 use crate::handle::Cluster;
 use crate::rpc::{RequestError, decode, encode};
 
-/// How long a server may wait for news. A server that hangs is noticed [`ANSWER_MAX`] later.
+/// How long a server may wait for a change. A server that hangs is noticed [`ANSWER_MAX`] later.
 const WAIT: Duration = Duration::from_millis(1500);
-/// How long a server may take beyond that.
+/// How long a server may take beyond the wait.
 const ANSWER_MAX: Duration = Duration::from_millis(1500);
 /// The pause after all servers failed.
 const RETRY: Duration = Duration::from_millis(100);
-/// How long no server may answer before the agent follows servers of another cluster: they may replace those whose data is
-/// lost.
+/// How long all servers must be unreachable before the agent follows servers of another cluster, which may replace
+/// servers whose data is lost.
 const LEAVE_AFTER: Duration = Duration::from_secs(3);
 /// The longest silence of the leader with which a server still counts as being in contact.
 const SILENCE_MAX: Duration = Duration::from_millis(2500);
@@ -41,7 +41,7 @@ pub(crate) async fn run(cluster: Cluster, feed: Arc<Feed>, stop: CancellationTok
 }
 
 impl Feed {
-    /// Waits for news at one server after the other.
+    /// Waits for changes at a server, and moves to another server when it fails.
     async fn follow(&self, cluster: &Cluster) {
         let (mut failures, mut connected) = (0, None);
         // The last contact, and whether the agent has left its cluster since.
@@ -62,7 +62,7 @@ impl Feed {
                     }
                 }
                 (Err(reason), server) => {
-                    debug!(?server, reason, "a server did not answer this client agent");
+                    debug!(?server, reason, "a server did not respond to this client agent");
                     if let Some(server) = server {
                         self.servers.failed(server, Instant::now());
                         cluster.forwarder.client.disconnect(server);
@@ -70,12 +70,14 @@ impl Feed {
                     failures += 1;
                     if failures >= up.len() {
                         if connected.take().is_some() {
-                            warn!(reason, "no server answers; serving the last known state");
+                            warn!(reason, "no server responds; serving the last known state");
                         }
                         self.lose_leader(cluster);
                         if !left && contact.elapsed() > LEAVE_AFTER {
                             left = true;
-                            info!("no server of the cluster answers; this client agent follows the next one that does");
+                            info!(
+                                "no server of the cluster responds; this client agent follows the next one that does"
+                            );
                             self.forget(cluster);
                             cluster.gossip.set_cluster("").await;
                         }
@@ -86,13 +88,14 @@ impl Feed {
         }
     }
 
-    /// Asks the leader whenever the agent has to show more than it does. The other servers apply a write a little later.
+    /// Asks the leader whenever the agent must show a write that its excerpt lacks. The other servers apply a write a
+    /// little later.
     async fn catch_up(&self, cluster: &Cluster) {
         let mut wanted = self.wanted.subscribe();
         loop {
             let index = match wanted.wait_for(|index| *index > self.latest.lock().seen.log_index).await {
                 Ok(index) => *index,
-                // The sender is part of this value.
+                // The channel cannot close, because `self` owns the sender.
                 Err(_) => return,
             };
             if let Err(reason) = self.ask_leader(cluster, index).await {
@@ -132,7 +135,7 @@ impl Feed {
         }
     }
 
-    /// Asks a server, which answers at once if `wait` is zero.
+    /// Asks a server, which responds at once if `wait` is zero.
     async fn ask(&self, cluster: &Cluster, server: SocketAddr, wait: Duration, log_index: u64) -> Result<(), String> {
         let (mut tokens, version) = {
             let tokens = self.tokens.lock();
@@ -150,7 +153,7 @@ impl Feed {
         self.take(cluster, response, version)
     }
 
-    /// Takes over an answer, unless a later one came first.
+    /// Applies a response, unless a newer one arrived first.
     fn take(&self, cluster: &Cluster, response: ExcerptResponse, tokens: u64) -> Result<(), String> {
         let ExcerptResponse { seen, voters, silence, rows } = response;
         let (mut latest, mut is_news) = (self.latest.lock(), false);
@@ -165,7 +168,7 @@ impl Feed {
             cluster.registry.store(Arc::new(registry));
             cluster.hub.abandon();
         } else if seen.digest != latest.seen.digest {
-            // The request named another excerpt than the present one; the next answer has the rows.
+            // The request named another excerpt than the present one; the next response has the rows.
             return Ok(());
         }
         if silence < SILENCE_MAX {
@@ -197,7 +200,7 @@ impl Feed {
         self.stored.send_replace(Stored { id: cluster.node_id(), servers, guarded });
     }
 
-    /// Writes the file beside the other work: the disk may be slow.
+    /// Writes the file in the background: the disk may be slow.
     async fn store_changes(&self) {
         let mut changes = self.stored.subscribe();
         while changes.changed().await.is_ok() {
@@ -210,7 +213,7 @@ impl Feed {
         }
     }
 
-    /// Forgets how far the log was: that of other servers may be shorter.
+    /// Forgets the log index, because the log of another cluster may be shorter.
     fn forget(&self, cluster: &Cluster) {
         let mut latest = self.latest.lock();
         latest.seen = Seen::default();

@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::rpc::InitialVoter;
 
-/// Asks for the excerpt of the agent that sends it. It is answered when something differs from `seen`, or after `wait`.
+/// Asks for the excerpt of the agent that sends it. The server responds when something differs from `seen`, or after
+/// `wait`.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct ExcerptRequest {
     /// The tokens that the agent and its clients use.
@@ -16,10 +17,10 @@ pub(crate) struct ExcerptRequest {
     pub(super) wait: Duration,
 }
 
-/// What an agent knows.
+/// The state that a client agent already has.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Seen {
-    /// The log index of its state. A server that is behind catches up before it answers.
+    /// The log index of its state. A server that is behind catches up before it responds.
     pub(super) log_index: u64,
     /// The digest of its excerpt; 0 if it has none.
     pub(super) digest: u64,
@@ -28,7 +29,7 @@ pub(super) struct Seen {
     pub(super) leader: u64,
 }
 
-/// The answer of a server.
+/// The response of a server.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct ExcerptResponse {
     pub(super) seen: Seen,

@@ -1,5 +1,5 @@
-//! The server that a client agent asks: one at random, another one when it fails, and from time to time, so that a server
-//! that returns gets its share again.
+//! Chooses the server that a client agent asks. The choice is random, and is repeated after a failure and periodically,
+//! so that a server that returns gets its share of agents.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -11,13 +11,13 @@ const STAY: Duration = Duration::from_secs(120);
 /// How long a server is avoided after it failed.
 const AVOIDED: Duration = Duration::from_secs(10);
 
-/// The choice.
+/// The chosen server and recent failures.
 #[derive(Default)]
 pub(super) struct Servers(Mutex<Choice>);
 
 #[derive(Default)]
 struct Choice {
-    /// The present server, and until when it stays that.
+    /// The chosen server, and when the choice expires.
     present: Option<(SocketAddr, Instant)>,
     failed: Vec<(SocketAddr, Instant)>,
 }
@@ -42,7 +42,7 @@ impl Servers {
         Some(next)
     }
 
-    /// Records that a server did not answer.
+    /// Records that a server did not respond.
     pub(super) fn failed(&self, server: SocketAddr, now: Instant) {
         let mut choice = self.0.lock();
         if choice.present.is_some_and(|(present, _)| present == server) {

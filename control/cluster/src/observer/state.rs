@@ -1,4 +1,5 @@
-//! What a client agent knows of its excerpt of the registry, and what it needs next. `feed` asks servers for it.
+//! The state of a client agent's excerpt of the registry, and the log index and tokens that it needs next. `feed`
+//! fetches them.
 
 use std::collections::VecDeque;
 use std::path::PathBuf;
@@ -13,7 +14,8 @@ use super::message::Seen;
 use super::servers::Servers;
 use super::stored::Stored;
 
-/// The most tokens of clients that are remembered; beyond it the oldest one is asked for again when it is used.
+/// The maximum number of tokens of clients that are remembered; beyond it the oldest one is asked for again when it is
+/// used.
 pub(super) const TOKENS_MAX: usize = 1024;
 
 /// The excerpt's state.
@@ -23,7 +25,7 @@ pub(crate) struct Feed {
     pub(super) latest: Mutex<Latest>,
     /// The log index that the agent has to show.
     pub(super) wanted: watch::Sender<u64>,
-    /// What to store for the next start.
+    /// The state to store for the next start.
     pub(super) stored: watch::Sender<Stored>,
     pub(super) data_dir: Option<PathBuf>,
     /// Whether the cluster has access control, as far as is known.
@@ -34,7 +36,7 @@ pub(crate) struct Feed {
 #[derive(Default)]
 pub(super) struct Tokens {
     pub(super) used: VecDeque<SecretHash>,
-    /// Increases with each new one.
+    /// Increases with each new token.
     pub(super) version: u64,
 }
 

@@ -1,4 +1,4 @@
-//! What a client agent keeps across restarts: its identity, and the servers that it knows.
+//! The state that a client agent keeps across restarts: its identity, and the servers that it knows.
 
 use std::path::{Path, PathBuf};
 
@@ -8,7 +8,7 @@ use tracing::warn;
 
 use crate::private_files;
 
-/// The file in the data folder.
+/// The file in the data directory.
 const FILE: &str = "client-agent.json";
 
 /// The content of the file. Later releases add fields.
@@ -19,12 +19,13 @@ pub(crate) struct Stored {
     pub(crate) id: u64,
     /// The servers: identity and address.
     pub(crate) servers: Vec<(u64, String)>,
-    /// Whether the cluster has access control. Until a server answers, the agent then allows nothing by default.
+    /// Whether the cluster has access control. Until a server responds, the agent then allows nothing by default.
     pub(crate) guarded: bool,
 }
 
 impl Stored {
-    /// Reads the file of a data folder; `None` if there is none, or if it is damaged: the node then gets a new identity.
+    /// Reads the file of a data directory; `None` if there is none, or if it is damaged: the node then gets a new
+    /// identity.
     pub(crate) fn read(data_dir: &Path) -> Option<Stored> {
         let path = data_dir.join(FILE);
         let text = std::fs::read(&path).ok()?;

@@ -1,4 +1,4 @@
-//! Answers the internal requests of other control nodes, as far as the caller's role allows.
+//! Responds to the internal requests of other control nodes, as far as the caller's role allows.
 //!
 //! Bodies, their pauses and their times are bounded. A malformed message gets an error response; no input stops the node.
 
@@ -45,7 +45,7 @@ const XDS: &str = "/envoy.service.discovery.v3.";
 /// A response: whole, or a stream.
 pub(super) type Body = Either<Full<Bytes>, tonic::body::Body>;
 
-/// Answers a request. A refusal is logged.
+/// Responds to a request. A refusal is logged.
 pub(super) async fn handle(
     cluster: &Cluster,
     handlers: &RpcHandlers,
@@ -74,7 +74,7 @@ pub(super) async fn handle(
     response
 }
 
-/// Answers a request that a client sent to an agent, by the rules for HTTP requests.
+/// Responds to a request that a client sent to an agent, by the rules for HTTP requests.
 async fn answer_http(
     cluster: &Cluster,
     handlers: &RpcHandlers,
@@ -87,7 +87,7 @@ async fn answer_http(
         return response;
     };
     let agent = agent_of(caller, request.headers()).unwrap_or_default();
-    // What the agent has shown its clients.
+    // The log index that the agent has already shown to its clients.
     let shown = request.headers().get(LOG_INDEX).and_then(|index| index.to_str().ok()?.parse().ok());
     if !cluster.forwarder.catches_up(shown.unwrap_or(0)).await {
         let mut response = Response::new(Full::from("this server is behind"));

@@ -1,16 +1,16 @@
-//! What the caller of a connection is, as far as its certificate shows.
+//! The role of a connection's caller, as far as its certificate shows.
 
 use std::net::IpAddr;
 
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::server::ParsedCertificate;
 
-/// What a caller may ask for.
+/// The requests that a caller may send.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Role {
     /// Everything: the certificate is that of a server, or the settings do not require one.
     Server,
-    /// What a client agent needs.
+    /// Only the requests that a client agent needs.
     Agent,
 }
 
@@ -22,7 +22,7 @@ pub(super) struct Caller {
 }
 
 impl Role {
-    /// The role that a certificate of a trusted authority shows: only a server's is valid for `server`.
+    /// The role that a certificate of a trusted CA shows: only a server's is valid for `server`.
     pub(super) fn of(certificate: Option<&CertificateDer<'_>>, server: &ServerName<'_>) -> Role {
         let is_server = |certificate: &CertificateDer<'_>| {
             let parsed = ParsedCertificate::try_from(certificate);

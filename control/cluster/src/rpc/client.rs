@@ -35,7 +35,7 @@ use crate::sockets::{Dialer, Stream};
 const CONNECT_MAX: Duration = Duration::from_secs(1);
 /// The longest response, in bytes.
 pub(super) const RESPONSE_MAX: usize = 64 << 20;
-/// The most idle connections per address and lane.
+/// The maximum number of idle connections per address and lane.
 const IDLE_MAX: usize = 8;
 /// How long a checkpoint transfer may stall.
 const STALL_MAX: Duration = Duration::from_secs(30);
@@ -79,7 +79,7 @@ impl Lane {
     }
 }
 
-/// Where a Raft member is according to gossip.
+/// The address of a Raft member according to gossip.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct PeerAddress {
     pub(crate) address: SocketAddr,
@@ -124,7 +124,7 @@ pub(crate) struct RpcClient {
     pub(super) agent: Option<HeaderValue>,
     /// Whether this node leads; unset until the consensus engine runs.
     leadership: Arc<OnceLock<watch::Receiver<Leadership>>>,
-    /// The state of this node, and what members state; unset until gossip runs.
+    /// The state of this node, and the statements of members; unset until gossip runs.
     identity: Arc<OnceLock<(watch::Receiver<Status>, Gossip)>>,
     refusals: Arc<Refusals>,
 }
@@ -165,7 +165,7 @@ impl RpcClient {
         let Some((status, gossip)) = self.identity.get() else { return };
         let (from, last, acknowledged) = {
             let status = status.borrow();
-            // What a leader has committed is never removed from the end of a log that had it.
+            // A committed entry is never truncated from a log that contains it.
             let acknowledged = status.matched.get(&to.id).map_or(0, |matched| status.committed.min(*matched));
             (status.node_id, status.last_index(), acknowledged)
         };

@@ -67,12 +67,12 @@ impl RpcClient {
                 Ok(Response::from_parts(head, body.map_err(|error| no_response(error.to_string()))?.to_bytes()))
             };
             let given_up = given_up.run_until_cancelled(response).await;
-            given_up.unwrap_or_else(|| Err(no_response("the server does not answer".to_owned())))
+            given_up.unwrap_or_else(|| Err(no_response("the server does not respond".to_owned())))
         };
         tokio::time::timeout_at(deadline, exchange).await.unwrap_or_else(|_| Err(no_response("timed out".to_owned())))
     }
 
-    /// Closes the connection to a server that does not answer. Its requests fail, so that another server can be asked.
+    /// Closes the connection to a server that does not respond. Its requests fail, so that another server can be asked.
     pub(crate) fn disconnect(&self, from: SocketAddr) {
         if let Some(connection) = self.multiplexed.0.lock().remove(&from) {
             connection.given_up.cancel();

@@ -9,7 +9,7 @@ use tracing::warn;
 
 /// How long a further refusal of the same kind is not logged.
 const QUIET: Duration = Duration::from_secs(60);
-/// The most addresses and kinds that are remembered. When they are exceeded, all are forgotten.
+/// The maximum number of addresses and kinds that are remembered. When they are exceeded, all are forgotten.
 const REMEMBERED_MAX: usize = 1024;
 
 /// When each kind of refusal was last logged, by address.

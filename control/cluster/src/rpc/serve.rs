@@ -23,12 +23,12 @@ use crate::client_connections::ClientConnections;
 use crate::handle::Cluster;
 use crate::sockets::{Listener, Stream};
 
-/// The most connections at a time; further ones wait.
+/// The maximum number of connections at a time; further ones wait.
 const CONNECTIONS_MAX: usize = 4096;
 /// How long a connection may be idle.
 const IDLE_MAX: Duration = Duration::from_secs(120);
 
-/// The most concurrent requests on a connection of a client agent, blocked reads included.
+/// The maximum number of concurrent requests on a connection of a client agent, blocked reads included.
 const REQUESTS_MAX: u32 = 8192;
 
 /// The RPC server of a node before it serves. Connections of other nodes wait until [`Self::serve`].
@@ -98,7 +98,8 @@ async fn accept_connections(server: RpcServer, handlers: RpcHandlers) {
 async fn connection(service: &Arc<Service>, stream: Box<dyn Stream>, from: SocketAddr) {
     let (stream, role) = match accept(service.tls.as_ref(), stream).await {
         Ok(accepted) => accepted,
-        // The caller hung up without a word, as port scans and health checks of load balancers do.
+        // The caller closed the connection without sending anything, as port scans and health checks of load balancers
+        // do.
         Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return,
         Err(error) => return service.refusals.log(from.ip(), "TLS", &format!("TLS handshake: {error}")),
     };
@@ -114,7 +115,7 @@ async fn connection(service: &Arc<Service>, stream: Box<dyn Stream>, from: Socke
     });
     let mut builder = auto::Builder::new(TokioExecutor::new());
     builder.http1().timer(TokioTimer::new()).header_read_timeout(IDLE_MAX);
-    // Pings find the agents that are gone without a word.
+    // Pings find the agents that vanished without closing the connection.
     builder.http2().timer(TokioTimer::new()).keep_alive_interval(IDLE_MAX).max_concurrent_streams(REQUESTS_MAX);
     // The time limit for headers begins with the first byte.
     let silent = async {

@@ -83,7 +83,7 @@ pub(crate) enum RequestError {
 /// The result of writing a log entry.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct CommittedWrite {
-    /// The state machine's answer.
+    /// The state machine's response.
     pub(crate) answer: Vec<u8>,
     /// The index of the entry in the log.
     pub(crate) log_index: u64,
@@ -124,7 +124,8 @@ pub(crate) enum LeaderRequest {
 }
 
 impl LeaderRequest {
-    /// Where it is sent. A leader of an earlier release refuses an unknown path at once, but not an unknown request.
+    /// The path of the request. A leader of an earlier release refuses an unknown path at once, but not an unknown
+    /// request.
     pub(crate) fn path(&self) -> &'static str {
         match self {
             LeaderRequest::PresentHeartbeat { .. } | LeaderRequest::PresenceLost { .. } => "/internal/presence",
@@ -132,7 +133,7 @@ impl LeaderRequest {
         }
     }
 
-    /// Whether executing it twice has the effect of executing it once.
+    /// Whether executing the request twice has the effect of executing it once.
     pub(crate) fn is_repeatable(&self) -> bool {
         match self {
             LeaderRequest::RenewSession { .. }

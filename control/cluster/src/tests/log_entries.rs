@@ -32,7 +32,7 @@ impl Machine for Anything {
     }
 }
 
-/// Writes a data folder whose log holds these entries.
+/// Writes a data directory whose log holds these entries.
 async fn write_log(folder: &Path, entries: &[Vec<u8>]) {
     let options = Options { data_dir: Some(folder.to_owned()), ..Options::default() };
     let raft = Raft::start(options, Anything, None).await.unwrap();

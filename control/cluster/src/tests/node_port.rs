@@ -1,4 +1,4 @@
-//! Every message of the port between nodes, sent by every kind of caller: only what the caller's role needs is answered.
+//! Every message of the port between nodes, sent by every kind of caller: only what the caller's role needs is served.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -98,7 +98,7 @@ fn an_authority() -> Issued {
     authority(&options, time::OffsetDateTime::now_utc()).unwrap()
 }
 
-/// A certificate of an authority, for connections that verify the other node fully.
+/// A certificate of a CA, for connections that verify the other node fully.
 fn tls(folder: &Path, by: &Issued, role: Role) -> Arc<Tls> {
     let options = CertificateOptions {
         role,
@@ -128,7 +128,7 @@ fn tls(folder: &Path, by: &Issued, role: Role) -> Arc<Tls> {
     Tls::load(Purpose::InternalRpc, settings).unwrap()
 }
 
-/// Trusts an authority and has no certificate.
+/// Trusts a CA and has no certificate.
 fn without_certificate(authority: &Issued) -> Arc<ClientConfig> {
     let mut roots = RootCertStore::empty();
     roots.add(rustls::pki_types::CertificateDer::from_pem_slice(authority.certificate.as_bytes()).unwrap()).unwrap();
@@ -194,7 +194,7 @@ async fn every_message_is_answered_to_the_callers_that_need_it_and_refused_to_al
                 Caller::Agent if !for_agents => Some(403),
                 Caller::Agent | Caller::Server => Some(status),
             };
-            // Which errand it is, and so who may send it, shows only when it is decoded.
+            // The kind of leader request, and so the permitted callers, is known only after decoding.
             let malformed = |status| match expected(status) {
                 Some(403) if path == "/internal/errand" => Some(status),
                 other => other,

@@ -91,7 +91,7 @@ impl Tls {
 }
 
 impl Tls {
-    /// The configuration for connections to client agents: the certificate must be of a trusted authority where that is
+    /// The configuration for connections to client agents: the certificate must be of a trusted CA where that is
     /// required, and may have any name.
     #[must_use]
     pub fn config_for_agents(&self) -> Arc<ClientConfig> {

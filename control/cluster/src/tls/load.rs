@@ -18,7 +18,7 @@ use super::verify::{AnyCertificate, AnyName};
 
 /// The largest file accepted, in bytes.
 const FILE_MAX: u64 = 1024 * 1024;
-/// The most files in a folder of trusted authorities.
+/// The maximum number of files in a directory of trusted CAs.
 const FOLDER_MAX: usize = 256;
 static ONLY_1_3: &[&SupportedProtocolVersion] = &[&rustls::version::TLS13];
 
@@ -41,10 +41,10 @@ pub(super) fn read(purpose: Purpose, settings: &TlsSettings) -> Result<Material,
         roots.extend(certificates(&path, &mut hasher)?);
     }
     if roots.is_empty() && settings.verify_incoming {
-        return Err(missing("ca_file", "verify_incoming needs trusted authorities"));
+        return Err(missing("ca_file", "verify_incoming needs trusted CAs"));
     }
     if roots.is_empty() && settings.verify_outgoing {
-        return Err(missing("ca_file", "verify_outgoing needs trusted authorities"));
+        return Err(missing("ca_file", "verify_outgoing needs trusted CAs"));
     }
     let cert = settings.cert_file.as_ref().ok_or_else(|| missing("cert_file", "a server needs a certificate"))?;
     let key = settings.key_file.as_ref().ok_or_else(|| missing("key_file", "cert_file needs its private key"))?;
@@ -80,7 +80,7 @@ fn certificates(path: &Path, hasher: &mut XxHash3_64) -> Result<Vec<CertificateD
     Ok(found)
 }
 
-/// The files of a folder in the order of their names, so that the hash does not depend on the directory order.
+/// The files of a directory in the order of their names, so that the hash does not depend on the directory order.
 fn files(folder: &Path) -> Result<Vec<PathBuf>, TlsError> {
     let failed = |source| TlsError::Read { path: folder.to_owned(), source };
     let mut found = Vec::new();

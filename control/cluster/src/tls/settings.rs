@@ -1,4 +1,4 @@
-//! What the operator configured for one kind of TLS socket, and why it cannot be used.
+//! The settings of one kind of TLS socket, and their errors.
 
 use std::path::PathBuf;
 
@@ -15,9 +15,9 @@ pub enum TlsVersion {
 /// The settings of one kind of socket, under Consul's names.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TlsSettings {
-    /// Trusted authorities, PEM.
+    /// Trusted CAs, PEM.
     pub ca_file: Option<PathBuf>,
-    /// A folder of files with trusted authorities.
+    /// A directory of files with trusted CAs.
     pub ca_path: Option<PathBuf>,
     /// The node's certificate, followed by its intermediates, PEM.
     pub cert_file: Option<PathBuf>,
@@ -25,9 +25,9 @@ pub struct TlsSettings {
     pub key_file: Option<PathBuf>,
     /// The oldest accepted TLS version.
     pub min_version: TlsVersion,
-    /// Whether clients must present a certificate of a trusted authority.
+    /// Whether clients must present a certificate of a trusted CA.
     pub verify_incoming: bool,
-    /// Whether servers must present a certificate of a trusted authority.
+    /// Whether servers must present a certificate of a trusted CA.
     pub verify_outgoing: bool,
     /// Whether that certificate must also match the requested name.
     pub verify_server_hostname: bool,
@@ -40,7 +40,7 @@ impl TlsSettings {
         self.cert_file.is_some() || self.key_file.is_some()
     }
 
-    /// Whether the names in certificates are verified, which needs trusted authorities.
+    /// Whether the names in certificates are verified, which needs trusted CAs.
     #[must_use]
     pub fn verifies_server_names(&self) -> bool {
         self.verify_server_hostname && (self.ca_file.is_some() || self.ca_path.is_some())

@@ -32,7 +32,7 @@ fn for_role(role: Role, by: &Issued) -> Issued {
     certificate(&options, by, now()).unwrap()
 }
 
-/// Writes an authority and a certificate to a folder.
+/// Writes a CA and a certificate to a directory.
 fn files(folder: &Path, by: &Issued, of: &Issued) -> TlsSettings {
     let path = |name: &str| folder.join(name);
     std::fs::write(path("ca.pem"), &by.certificate).unwrap();
@@ -126,7 +126,7 @@ async fn a_reload_replaces_the_certificate_and_an_invalid_one_is_ignored() {
     let errors = reload_all(std::slice::from_ref(&tls)).unwrap_err();
     assert!(errors.contains("key.pem contains no PEM private key"), "{errors}");
     assert_eq!(handshake(&tls, &tls, "server.dc1.consul").await, (Ok(()), Ok(())));
-    // A new authority: clients that trust only the old one are rejected from now on.
+    // A new CA: clients that trust only the old one are rejected from now on.
     let (elsewhere, old) = (tempfile::tempdir().unwrap(), first);
     let old = loaded(TlsSettings { verify_outgoing: true, ..files(elsewhere.path(), &root, &old) });
     let next = an_authority();

@@ -1,6 +1,6 @@
 //! Certificate verifiers for settings that do not require full verification.
 //!
-//! [`AnyName`] requires a trusted authority and accepts any name (`verify_outgoing` without `verify_server_hostname`).
+//! [`AnyName`] requires a trusted CA and accepts any name (`verify_outgoing` without `verify_server_hostname`).
 //! [`AnyCertificate`] requires only that the peer owns the key of its certificate (neither setting). Both verify the
 //! signatures of the handshake.
 
@@ -13,7 +13,7 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::VerifierBuilderError;
 use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
 
-/// Accepts a certificate of a trusted authority for any name.
+/// Accepts a certificate of a trusted CA for any name.
 #[derive(Debug)]
 pub(super) struct AnyName(Arc<WebPkiServerVerifier>);
 

@@ -33,7 +33,7 @@ pub struct Facts {
     pub instances: BTreeMap<String, Vec<ServiceEntry>>,
 }
 
-/// Who calls, and how.
+/// The client and the call to explain.
 #[derive(Debug)]
 pub struct Caller<'a> {
     /// The call.
@@ -44,7 +44,7 @@ pub struct Caller<'a> {
     pub key: Option<&'a str>,
 }
 
-/// What happens with a call.
+/// How a call is routed.
 #[derive(Debug, Serialize, JsonSchema)]
 #[serde(rename_all = "PascalCase")]
 pub struct Explanation {
@@ -96,7 +96,7 @@ pub fn routes(entry: &ConfigEntry, service: &str) -> Vec<String> {
     router.routes.iter().map(condition).collect()
 }
 
-/// The first line of a check's output that says something.
+/// The first line of a check's output that is not blank.
 #[must_use]
 pub fn first_line(output: &str) -> &str {
     output.lines().map(str::trim).find(|line| !line.is_empty()).unwrap_or("no output yet")

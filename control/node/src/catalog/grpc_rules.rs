@@ -1,7 +1,7 @@
 //! The rules of a service that gRPC clients do not follow.
 //!
-//! Their libraries know no other method than POST, no query, and no changes to a request. They skip such rules without a
-//! word, so this node names them: in its log and metrics, and in `callboard resolve -explain -client grpc`.
+//! Their libraries know no other method than POST, no query, and no changes to a request. They skip such rules
+//! silently, so this node names them: in its log and metrics, and in `callboard resolve -explain -client grpc`.
 
 use callboard_proto::api::discovery_chain::{Chain, Node};
 use callboard_proto::config_entry::{HttpMatch, RouteDestination};

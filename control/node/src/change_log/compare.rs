@@ -12,7 +12,7 @@ use super::journal::ROWS_MAX;
 use super::row::{Change, ChangeRow, RowKind};
 use super::subject::{Subject, Subjects};
 
-/// What differs between two states.
+/// The differences between two states.
 #[derive(Default)]
 pub(super) struct Difference {
     /// In the order of their causes: nodes, services, instances, checks, keys.
@@ -21,7 +21,7 @@ pub(super) struct Difference {
     pub(super) removed_checks: Vec<(NodeName, CheckId)>,
 }
 
-/// Compares a state with an earlier one, of which it is no replacement.
+/// Compares a state with an earlier one; there must be no restore between them.
 pub(super) fn compare(before: &Registry, after: &Registry) -> Difference {
     let mut found = Difference::default();
     if before.index() == after.index() {
@@ -56,7 +56,7 @@ impl Difference {
             let (instance, action) = match change {
                 RowChange::Added(instance) => (instance, Change::Registered),
                 RowChange::Updated { before, after } => {
-                    // It may have moved to another service.
+                    // The instance may have moved to another service.
                     services.insert(before.service.clone());
                     (after, Change::Changed)
                 }
@@ -99,7 +99,7 @@ impl Difference {
                     let action = (before.status != after.status).then(|| after.status.into());
                     (after, action, Some(before.status))
                 }
-                // A check that goes with its instance or its node is not worth a row.
+                // A check that is removed with its instance or its node is not worth a row.
                 RowChange::Removed(check) => {
                     self.removed_checks.push((check.node.clone(), check.id.clone()));
                     (check, is_registered(after, check).then_some(Change::Removed), Some(check.status))
@@ -131,7 +131,7 @@ impl Difference {
         if before.kv_index() == after.kv_index() {
             return;
         }
-        // No more rows would be kept, and the subjects stand for all keys long before.
+        // The journal would keep no more rows, and the subjects already cover all keys.
         for change in after.keys_since(before).take(ROWS_MAX) {
             let (entry, action) = match change {
                 RowChange::Added(entry) => (entry, Change::Set),
@@ -163,7 +163,7 @@ impl Difference {
         }
     }
 
-    /// Adds a node and the services on it, whose answers contain the node and its own checks.
+    /// Adds a node and the services on it, whose responses contain the node and its own checks.
     fn touch_node(&mut self, registry: &Registry, node: &NodeName) {
         self.subjects.add(Subject::Node(Some(node.clone())));
         for instance in registry.instances_on(node) {

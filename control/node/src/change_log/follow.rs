@@ -21,7 +21,7 @@ use crate::event::Events;
 /// The least time between two comparisons.
 const GATHER: Duration = Duration::from_millis(100);
 
-/// What changed lately on this node; clones share it.
+/// The log of recent changes on this node; clones share it.
 #[derive(Clone, Default)]
 pub struct ChangeLog {
     shared: Arc<Shared>,
@@ -48,13 +48,13 @@ impl ChangeLog {
         self.shared.journal.lock().list(filter, after)
     }
 
-    /// What changed after a position.
+    /// The changes after a position.
     #[must_use]
     pub fn since(&self, position: Position, access: &Access) -> News {
         self.shared.recent.lock().since(position, access)
     }
 
-    /// What changed after an index, which may come from another server; without one, nothing.
+    /// The changes after an index, which may come from another server; without one, nothing.
     #[must_use]
     pub fn since_index(&self, index: Option<Index>, access: &Access) -> News {
         self.shared.recent.lock().since_index(index, access)

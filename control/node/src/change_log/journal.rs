@@ -1,7 +1,7 @@
 //! The last changes. Pure.
 //!
-//! Each group of kinds has its own room, so that many written keys do not push out a failed check. Of each check the last
-//! changes are kept, however often others change.
+//! Each group of kinds has its own limit, so that many written keys do not push out a failed check. Of each check the
+//! last changes are kept, however often others change.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
@@ -10,14 +10,14 @@ use callboard_proto::{CheckId, NodeName};
 
 use super::row::{ChangeRow, Moment, RowFilter, RowKind};
 
-/// The most rows of each group except checks.
+/// The maximum number of rows of each group except checks.
 pub(super) const ROWS_MAX: usize = 1000;
-/// The most rows of one check.
+/// The maximum number of rows of one check.
 const CHECK_ROWS_MAX: usize = 20;
-/// The most rows of all checks, and the size of their outputs in bytes.
+/// The maximum number of rows of all checks, and the size of their outputs in bytes.
 const CHECKS_MAX: usize = 20_000;
 const OUTPUTS_MAX: usize = 8 << 20;
-/// The most removed checks whose rows are kept.
+/// The maximum number of removed checks whose rows are kept.
 const REMOVED_MAX: usize = 1000;
 /// The longest kept output of a check, in bytes.
 const OUTPUT_MAX: usize = 1024;
@@ -56,7 +56,7 @@ impl Journal {
         }
     }
 
-    /// The selected rows after an id, oldest first. Without a certain check, only the last rows of all checks.
+    /// The selected rows after an id, oldest first. Unless one check is selected, only the last rows of all checks.
     pub(super) fn list(&self, filter: &RowFilter, after: u64) -> Vec<Arc<ChangeRow>> {
         let groups = [&self.catalog, &self.keys, &self.cluster];
         let others = groups.into_iter().flat_map(|rows| rows.iter().rev().take_while(|row| row.id > after));

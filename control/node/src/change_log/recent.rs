@@ -8,21 +8,21 @@ use callboard_proto::Index;
 
 use super::subject::{Subject, Subjects};
 
-/// The most steps; there are at most ten in a second.
+/// The maximum number of steps; there are at most ten in a second.
 const STEPS_MAX: usize = 256;
 
 /// Which steps a reader has seen.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Position(u64);
 
-/// What a reader has not seen yet.
+/// The changes that a reader has not seen yet.
 #[derive(Debug, PartialEq, Eq)]
 pub struct News {
-    /// The index of the registry that the news lead to.
+    /// The index of the registry after these changes.
     pub index: Index,
-    /// What changed, as far as the reader may know of it.
+    /// The changed subjects that the reader may see.
     pub subjects: Subjects,
-    /// The position behind the news.
+    /// The position after these changes.
     pub position: Position,
 }
 
@@ -63,7 +63,7 @@ impl Recent {
         self.dropped + self.steps.len() as u64
     }
 
-    /// What changed after a position.
+    /// The changes after a position.
     pub(super) fn since(&self, position: Position, access: &Access) -> News {
         let mut subjects = Subjects::default();
         match position.0.checked_sub(self.dropped) {
@@ -76,7 +76,7 @@ impl Recent {
         News { index: self.index, subjects, position: Position(self.end()) }
     }
 
-    /// What changed after an index, which may come from another server; without one, nothing.
+    /// The changes after an index, which may come from another server; without one, nothing.
     pub(super) fn since_index(&self, index: Option<Index>, access: &Access) -> News {
         let Some(index) = index else { return self.since(Position(self.end()), access) };
         if index < self.dropped_to || index > self.index {

@@ -8,7 +8,7 @@ use schemars::JsonSchema;
 use serde::{Serialize, Serializer};
 use time::OffsetDateTime;
 
-/// What a row is about.
+/// The kind of object that changed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum RowKind {
@@ -64,7 +64,7 @@ impl RowKind {
     }
 }
 
-/// What happened.
+/// The kind of change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Change {
@@ -137,9 +137,9 @@ pub struct ChangeRow {
     pub time: Moment,
     /// The index of the registry.
     pub index: Index,
-    /// What the row is about.
+    /// The kind of object that changed.
     pub kind: RowKind,
-    /// What happened.
+    /// The kind of change.
     pub action: Change,
     #[serde(skip_serializing_if = "NodeName::is_none")]
     /// The node.

@@ -10,7 +10,7 @@ use callboard_proto::{NodeName, ServiceName};
 use callboard_registry::AclTopic;
 use serde::{Serialize, Serializer};
 
-/// The most names of one kind in a set. More become one subject without a name.
+/// The maximum number of names of one kind in a set. More become one subject without a name.
 const NAMES_MAX: usize = 100;
 
 /// Something that changed. Without its name it stands for all of its kind.

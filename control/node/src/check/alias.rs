@@ -16,7 +16,7 @@ use callboard_registry::Registry;
 /// Stands for the name and the output of a check that the token may not read.
 const HIDDEN: (&str, &str) = ("(hidden)", "the token of this check may not read it");
 
-/// What an alias check may read.
+/// The permissions of an alias check.
 #[derive(Debug)]
 pub(super) struct Reader {
     pub(super) access: Access,
@@ -40,7 +40,7 @@ impl Reader {
     }
 }
 
-/// The status and output of an alias check, derived from its target; `None` if the check is no alias.
+/// The status and output of an alias check, derived from its target; `None` if the check is not an alias.
 ///
 /// An alias among the checks of the target counts as the checks that it follows itself. So aliases in a ring neither
 /// keep one another critical for ever nor quote one another without end.

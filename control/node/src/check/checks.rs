@@ -129,7 +129,7 @@ impl Checks {
         self.shared.scripts.set_own(checks);
     }
 
-    /// What an alias check may read.
+    /// The permissions of an alias check.
     pub(super) fn reader(&self, registry: &Registry, alias: &Check) -> Reader {
         let acl = &self.shared.acl;
         match alias.reader() {
@@ -169,7 +169,7 @@ impl Checks {
         let registry = self.shared.cluster.registry();
         for id in ids {
             if let Some(check) = registry.check(node, id.as_str()) {
-                // The registration may be that of a successor of the process.
+                // The registration may come from a new process, so the old presence no longer applies.
                 self.shared.state.lock().presences.bind(&key_of(check), None);
                 self.start_timer(check);
             }

@@ -14,7 +14,7 @@ use super::key::Key;
 
 /// How long a process that lost its presence has for a heartbeat.
 const GRACE: Duration = Duration::from_millis(400);
-/// A leader that looks this much too late was stalled, and heartbeats may wait in its sockets.
+/// A leader that checks this long after the deadline was stalled, and heartbeats may still wait in its sockets.
 const STALL: Duration = Duration::from_millis(250);
 /// When this many hosts lose a presence together, something between them and the registry has failed.
 const MANY_HOSTS: usize = 3;
@@ -28,7 +28,7 @@ pub(super) struct Presences {
     lost: HashMap<PresenceId, Instant>,
 }
 
-/// What follows from the end of grace periods.
+/// The result of expired grace periods.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Loss {
     /// The processes of these checks have ended.

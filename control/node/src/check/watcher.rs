@@ -26,7 +26,8 @@ use super::owner;
 use super::presence::{Loss, Presences};
 use crate::host::child_process::TOKEN_VARIABLES;
 
-/// The most results that wait to be written. A result beyond this is dropped; the next run of the check repeats it.
+/// The maximum number of results that wait to be written. A result beyond this is dropped; the next run of the check
+/// repeats it.
 const VERDICTS_MAX: usize = 4096;
 /// The output of a check whose presence has ended.
 const PROCESS_ENDED: &str = "Process ended: its connection to the registry closed, and no heartbeat followed";

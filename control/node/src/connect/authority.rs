@@ -1,4 +1,4 @@
-//! The certificate authority: creates the first root, rotates it, and prunes old ones.
+//! The CA: creates the first root, rotates it, and prunes old ones.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +20,7 @@ use super::{settings, sign};
 const PRUNE_INTERVAL: Duration = Duration::from_secs(600);
 /// How much longer than its last certificate a root is kept, to allow for clock differences.
 const PRUNE_SLACK: Duration = Duration::from_secs(3600);
-/// How often a rotation is retried when another node changes the authority at the same time.
+/// How often a rotation is retried when another node changes the CA at the same time.
 const TRIES: usize = 8;
 
 /// The handle; clones share the issued certificates.
@@ -29,7 +29,7 @@ pub struct Authority {
     pub(super) shared: Arc<Shared>,
 }
 
-/// Settings of the certificate authority.
+/// Settings of the CA.
 #[derive(Clone)]
 pub struct AuthorityOptions {
     /// The datacenter, as it appears in SPIFFE ids.
@@ -49,7 +49,7 @@ pub(super) struct Shared {
 }
 
 impl Authority {
-    /// The authority of a cluster.
+    /// The CA of a cluster.
     #[must_use]
     pub fn new(cluster: Cluster, options: AuthorityOptions) -> Authority {
         Authority { shared: Arc::new(Shared { cluster, options, leaves: Leaves::default() }) }

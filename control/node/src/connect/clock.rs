@@ -1,4 +1,4 @@
-//! The time of day as the certificate authority uses it.
+//! The time of day as the CA uses it.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 

@@ -15,8 +15,8 @@ pub enum Error {
     /// Signing failed. Nothing was changed.
     #[error(transparent)]
     Sign(#[from] SignError),
-    /// Other nodes kept changing the authority at the same time. Nothing was changed.
-    #[error("the certificate authority is being changed by another request; try again")]
+    /// Other nodes kept changing the CA at the same time. Nothing was changed.
+    #[error("the CA is being changed by another request; try again")]
     Busy,
     /// The limit on services with certificates on this node is reached.
     #[error("this node already holds certificates for {max} services, which is the limit")]

@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 
 use super::error::Error;
 
-/// The most services with certificates on one node.
+/// The maximum number of services with certificates on one node.
 const LEAVES_MAX: usize = 4096;
 /// The shortest time before a certificate is replaced, however short its lifetime.
 const RENEW_MIN: Duration = Duration::from_secs(60);
@@ -34,7 +34,7 @@ pub struct Leaf {
     pub uri: Text,
     /// The start of validity.
     pub valid_after: i64,
-    /// The end of validity.
+    /// When the certificate expires.
     pub valid_before: i64,
     /// The index that blocking queries wait on.
     pub index: Index,

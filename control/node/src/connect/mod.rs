@@ -1,4 +1,4 @@
-//! The built-in certificate authority of the service mesh.
+//! The built-in CA of the service mesh.
 //!
 //! Root certificates and their keys are in the registry, so every control node can sign. Leaf certificates and their
 //! keys exist in the memory of the node that issued them, one per service. `authority` manages roots, `issue` and

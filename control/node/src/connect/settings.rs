@@ -24,7 +24,7 @@ const TTL_MAX: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
 /// Why a CA configuration is rejected. The text names the field.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SettingsError {
-    /// It cannot be parsed.
+    /// The configuration cannot be parsed.
     #[error("Request decode failed: {0}")]
     Decode(String),
     /// A value is not accepted.
@@ -75,7 +75,7 @@ impl fmt::Debug for ProvidedRoot {
     }
 }
 
-/// The settings of the authority.
+/// The settings of the CA.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CaOptions {
     /// The lifetime of a leaf certificate.

@@ -39,7 +39,7 @@ pub enum SignError {
     Own {
         /// The field.
         field: &'static str,
-        /// What is wrong.
+        /// Why the field is invalid.
         reason: String,
     },
     /// The certificate library failed.
@@ -302,7 +302,7 @@ pub(super) fn service(
     params.not_after = earlier(now + ttl, root.not_after);
     params.subject_alt_names = vec![SanType::URI(uri.clone().try_into()?)];
     let mut name = DistinguishedName::new();
-    // A service name that is no valid DNS label gets only the URI.
+    // A service name that is not a valid DNS label gets only the URI.
     if is_label(service) {
         let dns = format!("{service}.svc.default.{}", domain(trust_domain));
         params.subject_alt_names.push(SanType::DnsName(dns.try_into()?));

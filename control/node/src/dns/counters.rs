@@ -23,9 +23,9 @@ pub struct DnsCounters {
     pub(super) ignored: AtomicU64,
     pub(super) overloaded: AtomicU64,
     pub(super) connections_refused: AtomicU64,
-    /// How long answers about names took.
+    /// How long forward lookups took.
     pub names: Timings,
-    /// How long answers about addresses took.
+    /// How long reverse lookups took.
     pub addresses: Timings,
 }
 
@@ -55,7 +55,7 @@ impl DnsCounters {
         self.ignored.load(Relaxed)
     }
 
-    /// Queries answered with SERVFAIL because too many others were waiting for recursors.
+    /// Queries rejected with SERVFAIL because too many others were waiting for recursors.
     #[must_use]
     pub fn overloaded(&self) -> u64 {
         self.overloaded.load(Relaxed)

@@ -1,8 +1,8 @@
 //! Finds the registry rows for a DNS query. Pure.
 //!
 //! An instance with a critical check, of its own or of its node, is never returned. `callboard_proto::dns` turns rows
-//! into records. [`InstanceCache`] caches the healthy instances of a service while the registry does not change, because walking
-//! its tables costs more than the rest of an answer.
+//! into records. [`InstanceCache`] caches the healthy instances of a service while the registry does not change,
+//! because walking its tables costs more than the rest of a response.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -20,9 +20,9 @@ use quick_cache::unsync::Cache;
 use super::context::RegistryView;
 use crate::catalog::gateway::ingress;
 
-/// The most cached sets of rows.
+/// The maximum number of cached sets of rows.
 const SETS_MAX: usize = 4096;
-/// The most rows in the cache.
+/// The maximum number of rows in the cache.
 const ROWS_MAX: usize = 1 << 18;
 
 /// A healthy instance.

@@ -1,5 +1,5 @@
 //! On a server: finds the rows for a name that a client looks up at an agent without a copy of the registry. The agent
-//! composes the answer by its own settings.
+//! composes the response by its own settings.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use super::context::RegistryView;
 use super::find::{InstanceCache, find_rows};
 use super::message::{FoundRows, Question};
 
-/// Answers the questions of agents, from what the token of each allows.
+/// Handles the lookups of client agents, with the permissions of each agent's token.
 #[must_use]
 pub fn name_lookup(acl: Arc<Acl>) -> NameLookup {
     Box::new(move |registry, agent, question| {

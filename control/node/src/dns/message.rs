@@ -6,7 +6,7 @@ use callboard_proto::dns::{Found, InstanceRow, Lookup, NodeRow, Order, ServiceTt
 use callboard_proto::text::{Meta, Text};
 use serde::{Deserialize, Serialize};
 
-/// What an agent asks, with the settings that the selection of rows depends on.
+/// The lookup of a client agent, with the settings that the selection of rows depends on.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Question {
     pub(super) lookup: Lookup,
@@ -16,7 +16,7 @@ pub struct Question {
     pub(super) client: IpAddr,
 }
 
-/// What a server found; see [`Found`].
+/// The rows that a server found; see [`Found`].
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[doc(hidden)]
 pub enum FoundRows {
@@ -44,7 +44,7 @@ pub struct FoundInstance {
 }
 
 impl FoundRows {
-    /// The same as rows of the registry.
+    /// Borrows the rows as a [`Found`].
     pub(super) fn as_found(&self) -> Found<'_> {
         match self {
             FoundRows::Nothing => Found::Nothing,

@@ -13,7 +13,7 @@ pub struct DnsOptions {
     pub zone: Zone,
     /// The node that prepared queries measure distances from if they refer to the agent.
     pub node: Option<NodeName>,
-    /// The rules for answers.
+    /// The rules for responses.
     pub settings: Settings,
     /// Whether instances with status `warning` are left out.
     pub only_passing: bool,
@@ -23,9 +23,9 @@ pub struct DnsOptions {
     pub recursors: Vec<SocketAddr>,
     /// The timeout of one recursor.
     pub recursor_timeout: Duration,
-    /// The order in which they are asked.
+    /// The order in which the recursors are asked.
     pub recursor_strategy: RecursorStrategy,
-    /// The most open connections; others are closed at once and counted.
+    /// The maximum number of open connections; others are closed at once and counted.
     pub connections_max: usize,
     /// How long a connection may be idle, or not read its response, before it is closed.
     pub connection_idle_max: Duration,

@@ -1,8 +1,8 @@
 //! Forwards queries to other DNS servers: for names outside the zone, and for addresses of external host names in
-//! answers.
+//! responses.
 //!
 //! A query for a name outside the zone is forwarded unchanged over its own transport, and so is the response. Recursors
-//! are asked one after the other until one answers the query or reports that the name does not exist.
+//! are asked one after the other until one responds to the query or reports that the name does not exist.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -27,11 +27,11 @@ use super::wire::{Code, Read, Request, is_answer_to, read, response_code};
 const REPLY_BYTES_MAX: usize = 65_535;
 /// The longest chain of names within the zone.
 const DEPTH_MAX: usize = 3;
-/// The most records that one host name adds to a response without EDNS.
+/// The maximum number of records that one host name adds to a response without EDNS.
 const PLAIN_RECORDS_MAX: usize = 5;
-/// The most records that one host name adds to any other response.
+/// The maximum number of records that one host name adds to any other response.
 const RECORDS_MAX: usize = 64;
-/// The most host names resolved for one response; the others are returned without addresses.
+/// The maximum number of host names resolved for one response; the others are returned without addresses.
 const HOSTS_MAX: usize = 16;
 
 /// Completes a query that needs other servers. Returns the response, or `None` if there is none.

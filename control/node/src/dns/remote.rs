@@ -1,5 +1,5 @@
-//! On a client agent without a copy of the registry: has a server find the rows for a name. While no server answers, the last
-//! rows count.
+//! On a client agent without a copy of the registry: has a server find the rows for a name. While no server responds,
+//! the last rows are served.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use tracing::debug;
 use super::message::{FoundRows, Question};
 use super::options::DnsOptions;
 
-/// The most names whose last rows are remembered.
+/// The maximum number of names whose last rows are remembered.
 const REMEMBERED_MAX: usize = 4096;
 /// How many servers are asked.
 const TRIES: u32 = 2;
@@ -38,7 +38,7 @@ impl Remote {
         )
     }
 
-    /// The rows for a name; `None` if no server answers and the name was not looked up before.
+    /// The rows for a name; `None` if no server responds and the name was not looked up before.
     pub(super) async fn find(&self, options: &DnsOptions, lookup: &Lookup, client: IpAddr) -> Option<Arc<FoundRows>> {
         let question = Question {
             lookup: lookup.clone(),

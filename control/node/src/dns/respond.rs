@@ -1,4 +1,4 @@
-//! Answers DNS messages from the registry without waiting.
+//! Responds to DNS messages from the registry without waiting.
 //!
 //! A query that needs other servers is returned as a [`Step`] and completed by `recursor`. Each socket task has its own
 //! [`Responder`], so there are no locks.
@@ -44,7 +44,7 @@ pub(super) enum Step {
     Resolve(Box<Reply>),
 }
 
-/// Answers questions from the registry.
+/// Responds to queries from the registry.
 pub(super) struct Responder {
     source: Source,
     options: Arc<DnsOptions>,
@@ -76,7 +76,7 @@ impl Responder {
         self.writer.bytes()
     }
 
-    /// Answers a message from `from`, or returns what is left to do.
+    /// Responds to a message from `from`, or returns what is left to do.
     pub(super) fn respond(&mut self, message: &[u8], carrier: Carrier, from: IpAddr) -> Step {
         let begun = Instant::now();
         let (step, record_type) = self.step(message, carrier, from);
@@ -124,7 +124,7 @@ impl Responder {
         }
     }
 
-    /// Answers a message from rows that a server found.
+    /// Responds to a message from rows that a server found.
     pub(super) fn answer_from(&mut self, request: &Request<'_>, carrier: Carrier, rows: &FoundRows) -> Step {
         let options = self.options.clone();
         let asked = options.zone.lookup(&request.name);
@@ -151,7 +151,7 @@ impl Responder {
         answer(&options.zone, &options.settings, &query, &asked, found)
     }
 
-    /// The same from rows that a server found.
+    /// The records of a host name, from rows that a server found.
     pub(super) fn own_records_from(&mut self, host: &str, record_type: RecordType, rows: &FoundRows) -> Reply {
         let options = self.options.clone();
         let random = self.random.u64(..);

@@ -17,14 +17,14 @@ use super::options::DnsOptions;
 use super::remote::Remote;
 use super::{tcp, udp};
 
-/// The most queries that wait for recursors.
+/// The maximum number of queries that wait for recursors.
 const WAITING_MAX: usize = 1024;
-/// The most tasks that read one UDP socket.
+/// The maximum number of tasks that read one UDP socket.
 const READERS_MAX: usize = 4;
 /// How long open queries may take when the node stops.
 const DRAIN_MAX: Duration = Duration::from_secs(2);
 
-/// Answers queries until `stop` is cancelled, then gives open ones `DRAIN_MAX` to finish.
+/// Serves queries until `stop` is cancelled, then gives open ones `DRAIN_MAX` to finish.
 pub async fn serve(
     cluster: Cluster,
     acl: Arc<Acl>,
@@ -78,6 +78,6 @@ pub(super) async fn serve_from(
     stop.cancelled().await;
     shared.tasks.close();
     if tokio::time::timeout(DRAIN_MAX, shared.tasks.wait()).await.is_err() {
-        warn!(left = shared.tasks.len(), "stopped before all open DNS queries were answered");
+        warn!(left = shared.tasks.len(), "stopped before all open DNS queries completed");
     }
 }

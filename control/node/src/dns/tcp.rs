@@ -57,7 +57,7 @@ pub(super) async fn accept(shared: Shared, listener: TcpListener, slots: Arc<Sem
     }
 }
 
-/// Answers the queries of one connection until the client closes it.
+/// Responds to the queries of one connection until the client closes it.
 async fn connect(shared: &Shared, stream: TcpStream) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let peer = stream.peer_addr()?.ip();

@@ -1,7 +1,7 @@
 //! DNS over UDP.
 //!
-//! A task reads all waiting datagrams and answers each at once. A query that needs other servers gets its own task, so
-//! that it does not delay the next ones.
+//! A task reads all waiting datagrams and responds to each at once. A query that needs other servers gets its own task,
+//! so that it does not delay the next ones.
 
 use std::io::ErrorKind;
 use std::net::SocketAddr;
@@ -18,10 +18,10 @@ use super::wire::{Read, read as read_message};
 
 /// The longest query accepted, in bytes; names are short and options few.
 const QUESTION_BYTES_MAX: usize = 4096;
-/// The most queries answered before other tasks run.
+/// The maximum number of queries handled before other tasks run.
 const BATCH_MAX: usize = 64;
 
-/// Answers datagrams until the node stops.
+/// Responds to datagrams until the node stops.
 pub(super) async fn read(shared: Shared, socket: Arc<UdpSocket>) {
     let mut responder = Responder::new(&shared);
     let mut buffer = vec![0; QUESTION_BYTES_MAX];

@@ -22,7 +22,7 @@ const HEARD_MAX: Duration = Duration::from_secs(5);
 /// Why an event was not fired.
 #[derive(Debug, thiserror::Error)]
 pub enum FireError {
-    /// It cannot be encoded. It was not fired.
+    /// The event cannot be encoded. It was not fired.
     #[error("the event cannot be encoded")]
     Unwritable,
     /// The node is stopping. It was not fired.

@@ -17,7 +17,7 @@ pub enum InvalidFilter {
     Pattern {
         /// The filter.
         what: &'static str,
-        /// What is wrong with it.
+        /// Why the expression is invalid.
         reason: regex::Error,
     },
 }

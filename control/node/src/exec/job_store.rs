@@ -132,7 +132,7 @@ impl JobStore {
         Ok(Job::read(&entry.value)?)
     }
 
-    /// The same on a client agent without a copy of the registry.
+    /// Reads the job from a server, on a client agent without a copy of the registry.
     async fn job_at_server(&self) -> Result<Job, JobStoreError> {
         let (cluster, acl) = (&self.cluster, &self.acl);
         if !server_rows::session(cluster, acl, &self.session, 0).await?.0 {

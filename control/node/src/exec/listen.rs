@@ -18,9 +18,9 @@ use super::job_store::{JobStore, JobStoreError};
 use super::protocol::{Job, JobCall, Part};
 use super::run::{NO_CODE, run};
 
-/// The most announcements that may wait; others are dropped.
+/// The maximum number of announcements that may wait; others are dropped.
 const CALLS_MAX: usize = 64;
-/// The most programs that run at once; others are refused.
+/// The maximum number of programs that run at once; others are refused.
 const JOBS_MAX: usize = 16;
 
 /// Runs remote jobs on this node; clones share the running jobs.

@@ -2,7 +2,7 @@
 
 /// The largest piece, in bytes, as with Consul.
 pub(super) const PIECE_MAX: usize = 4 * 1024;
-/// The most output of one program, in bytes: all of it passes through the Raft log.
+/// The maximum output of one program, in bytes: all of it passes through the Raft log.
 pub(super) const OUTPUT_MAX: usize = 1 << 20;
 
 /// Output that is not written yet.

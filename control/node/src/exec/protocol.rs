@@ -1,7 +1,7 @@
 //! The keys and formats of remote execution, as Consul defines them. Pure.
 //!
 //! An announcement is the payload of an event, a job is the value of a key, and all results are keys below the job's
-//! folder. Field names in JSON are matched without regard to case, as Go does.
+//! prefix. Field names in JSON are matched without regard to case, as Go does.
 
 use callboard_proto::api::decode::{DecodeError, Unknown, from_slice};
 use callboard_proto::api::kv::Base64;
@@ -21,7 +21,7 @@ const DIGITS: usize = 5;
 /// Why an announcement or a job is rejected. Names the field.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ProtocolError {
-    /// It is not JSON, or has the wrong structure.
+    /// The input is not JSON, or has the wrong structure.
     #[error("{0}")]
     Shape(String),
     /// A field has an invalid value.
@@ -29,7 +29,7 @@ pub enum ProtocolError {
     Field {
         /// The field.
         field: &'static str,
-        /// What is wrong with it.
+        /// Why the value is invalid.
         reason: &'static str,
     },
 }

@@ -170,7 +170,7 @@ impl ResultWriter<'_> {
     async fn delete_heartbeat(&mut self) {
         let Some(heartbeat) = self.heartbeat.take() else { return };
         if let Err(error) = self.store.remove(Part::Out(heartbeat)).await {
-            // It is deleted with the session at the latest.
+            // The key is deleted with the session at the latest.
             debug!(
                 session = self.store.session(),
                 error = &error as &dyn std::error::Error,

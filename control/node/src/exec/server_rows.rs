@@ -16,7 +16,7 @@ use serde_json::Value;
 const ANSWER_MAX: Duration = Duration::from_secs(10);
 /// How long one blocked read waits for the end of a session.
 const WAIT: Duration = Duration::from_secs(60);
-/// What a key may contain in a path.
+/// The characters of a key that are escaped in a path.
 const KEY: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'_').remove(b'.');
 
 /// A key with the session that holds it.
@@ -52,7 +52,7 @@ pub(super) async fn key(cluster: &Cluster, acl: &Acl, key: &str) -> Result<Optio
     Ok(Some(KeyRow { value, session: row["Session"].as_str().unwrap_or("").to_owned() }))
 }
 
-/// Whether a session exists. With the index of an earlier answer, waits until that may have changed.
+/// Whether a session exists. With the index of an earlier response, waits until that may have changed.
 pub(super) async fn session(cluster: &Cluster, acl: &Acl, id: &str, seen: u64) -> Result<(bool, u64), Error> {
     let wait = if seen > 0 { WAIT } else { Duration::ZERO };
     let id = utf8_percent_encode(id, KEY);

@@ -1,4 +1,4 @@
-//! Finds the entries of a data folder without local state, in its copy of the registry. Pure.
+//! Finds the entries of a data directory without local state, in its copy of the registry. Pure.
 
 use callboard_cluster::identity::CONSUL_SERVICE;
 use callboard_proto::check::CheckOwner;

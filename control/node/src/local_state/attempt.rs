@@ -20,7 +20,7 @@ impl AttemptId {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct Attempt {
     pub(super) keys: Vec<Key>,
-    /// Whether it deregisters them.
+    /// Whether the write deregisters the entries.
     pub(super) removes: bool,
     pub(super) writer: Writer,
     /// In place of keys: it registers the services that are created after this index. Only release 0.3.0 writes it, for a
@@ -30,7 +30,7 @@ pub(super) struct Attempt {
 }
 
 impl Attempt {
-    /// `None` for the status of a check: the registry knows the newest.
+    /// The attempt for a command; `None` for a status update, because the registry always has the newest status.
     pub(super) fn of(command: &Command, writer: &Writer) -> Option<Attempt> {
         let (keys, removes) = match command {
             Command::Register(registration) => {

@@ -1,10 +1,10 @@
-//! What a command does to the registry with all entries of this node. Pure.
+//! Computes the effect of a command on a registry that contains all entries of this node. Pure.
 
 use callboard_registry::{ChangedTopics, Command, Outcome, Refusal, Registry};
 
 use super::entry::{Registered, Writer, is_of_agent, same_check};
 
-/// The states around a command.
+/// The states before and after a command.
 pub(super) struct Effect<'a> {
     pub(super) before: &'a Registry,
     pub(super) after: &'a Registry,

@@ -65,7 +65,7 @@ impl Entries {
         matches!(self.by_key.get(key), Some(Entry::Registered(_)))
     }
 
-    /// Takes over the effect of a command. Returns the keys of changed entries.
+    /// Records the effect of a command. Returns the keys of changed entries.
     pub(super) fn record(&mut self, command: &Command, effect: &Effect<'_>, writer: &Writer) -> Vec<Key> {
         let (mut keys, mut checks) = (BTreeSet::new(), Vec::new());
         match command {
@@ -239,7 +239,8 @@ impl Entries {
         services.into_iter().chain(checks).map(|key| (key.clone(), self.deregister(&key))).collect()
     }
 
-    /// Whether an application may keep a check registered. One that reads with a token does not show it.
+    /// Whether an application may keep a check registered. The row of a check that reads with a token does not show its
+    /// owner.
     fn is_of_application(&self, check: &Check, registry: &Registry) -> bool {
         let instance = registry.instance(&self.node, check.instance.as_str());
         check.owner == CheckOwner::Agent
@@ -268,8 +269,8 @@ impl Entries {
         }
     }
 
-    /// Takes over what the registry knows better: the status of checks, and tags that others may change. Returns the
-    /// keys of changed entries.
+    /// Adopts the values for which the registry is authoritative: the status of checks, and tags that others may
+    /// change. Returns the keys of changed entries.
     pub(super) fn follow(&mut self, registry: &Registry) -> Vec<Key> {
         let (rows, mut changed) = (RowAddresses::on(registry, &self.node), Vec::new());
         for (key, entry) in &mut self.by_key {
@@ -283,9 +284,9 @@ impl Entries {
         changed
     }
 
-    /// Takes over the services that the registry has in a newer version: the agent was killed after the registry had the
-    /// write, and before it was stored here. Writes that the registry lacks have a higher index than its rows. Returns the
-    /// keys of changed entries.
+    /// Adopts the services that the registry has in a newer version: the agent was killed after the registry had the
+    /// write, and before it was stored here. Writes that the registry lacks have a higher index than its rows. Returns
+    /// the keys of changed entries.
     pub(super) fn take_over_newer(&mut self, registry: &Registry) -> Vec<Key> {
         let mut changed = Vec::new();
         for (key, entry) in &mut self.by_key {
@@ -308,7 +309,7 @@ impl Entries {
         self.by_key.len()
     }
 
-    /// Takes over what the registry has of interrupted writes. Returns the keys of changed entries.
+    /// Adopts the results of interrupted writes from the registry. Returns the keys of changed entries.
     pub(super) fn take_over(&mut self, interrupted: &[Attempt], registry: &Registry) -> Vec<Key> {
         let mut changed = Vec::new();
         for attempt in interrupted {
@@ -392,7 +393,7 @@ impl Entries {
 }
 
 impl Registered {
-    /// When its newest row changed.
+    /// The index of the last change of any of the entry's rows.
     fn modified(&self) -> Option<Index> {
         let checks = self.checks.iter().map(|check| check.modified);
         self.instance.iter().map(|instance| instance.modified).chain(checks).max()

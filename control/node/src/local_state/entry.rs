@@ -20,14 +20,14 @@ pub(super) enum Key {
     Check(CheckId),
 }
 
-/// Whose permissions an entry is written with, if the leader checks them.
+/// The permissions that an entry is written with, if the leader checks them.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Writer {
-    /// Those of the node itself.
+    /// The permissions of the node itself.
     Node,
-    /// Those of clients that send no token.
+    /// The permissions of clients that send no token.
     Client,
-    /// Those of the token of the registration.
+    /// The permissions of the token of the registration.
     Token(Text),
 }
 
@@ -44,9 +44,9 @@ impl fmt::Debug for Writer {
 /// The state of one id.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(super) enum Entry {
-    /// It is registered.
+    /// The id is registered.
     Registered(Registered),
-    /// It was deregistered, and the registry may still have it.
+    /// The id was deregistered, and the registry may still have it.
     Deregistered(Writer),
 }
 
@@ -59,13 +59,13 @@ pub(super) struct Registered {
     pub(super) checks: Vec<Arc<Check>>,
     /// The checks whose status the registry does not have yet.
     pub(super) newer: BTreeSet<CheckId>,
-    /// Who registered it.
+    /// The permissions that the entry was registered with.
     pub(super) writer: Writer,
 }
 
 impl Entry {
     /// Adjusts the checks after a start: a status counts only if it is still valid. `stopped` is the time since the
-    /// agent stopped, if it did so in good order.
+    /// agent stopped, if it did so gracefully.
     pub(super) fn restart(&mut self, stopped: Option<Duration>) {
         let Entry::Registered(registered) = self else { return };
         for check in &mut registered.checks {

@@ -1,4 +1,4 @@
-//! The folder of the local state: its journal, and the marks that tell how the last run ended.
+//! The directory of the local state: its journal, and the marks that tell how the last run ended.
 
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File};
@@ -20,23 +20,23 @@ use super::record::Contents;
 const JOURNAL: &str = "journal-2";
 /// Exists once the journal is complete.
 const COMPLETE: &str = "complete-2";
-/// The same in version 1. Without it, a program of that version takes its entries from the registry.
+/// The completion mark of version 1. Without it, a binary of that version takes its entries from the registry.
 const COMPLETE_1: &str = "complete";
 /// Contains the time at which the agent stopped, in seconds since 1970.
 const STOPPED: &str = "stopped";
 
-/// The folder.
+/// The directory.
 pub(super) struct Files {
     folder: PathBuf,
     pub(super) journal: Journal,
 }
 
-/// What the folder contains.
+/// The contents of the directory.
 pub(super) struct Stored {
     pub(super) entries: BTreeMap<Key, Entry>,
-    /// Whether entries may be missing: the folder is new or damaged.
+    /// Whether entries may be missing: the directory is new or damaged.
     pub(super) incomplete: bool,
-    /// Whether the folder had entries before.
+    /// Whether the directory had entries before.
     pub(super) used: bool,
     /// Whether the registry may have a write that is not stored here, as after a kill.
     pub(super) killed: bool,
@@ -45,7 +45,7 @@ pub(super) struct Stored {
 }
 
 impl Files {
-    /// Opens the folder or creates it. What is damaged is set aside.
+    /// Opens the directory or creates it. Damaged files are set aside.
     pub(super) fn open(folder: PathBuf) -> io::Result<(Files, Stored)> {
         DirBuilder::new().recursive(true).mode(0o700).create(&folder)?;
         let path = folder.join(JOURNAL);
@@ -89,8 +89,8 @@ impl Files {
     }
 }
 
-/// Makes the journal from the files of version 1, of which a new folder has none. They count until their mark is gone, so
-/// the next start repeats a conversion that was interrupted.
+/// Converts the files of version 1, if there are any, to a journal. They stay valid until their mark is removed, so the
+/// next start repeats an interrupted conversion.
 fn convert_version_1(folder: &Path) -> io::Result<()> {
     #[derive(Deserialize)]
     struct EntryFile {
@@ -130,7 +130,7 @@ fn set_aside(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let aside = path.with_extension("damaged");
     error!(
         path = %path.display(), aside = %aside.display(),
-        "could not read a registration of this agent; using what the registry has for it"
+        "could not read a registration of this agent; using the registry's copy"
     );
     private_files::replace(&aside, bytes)
 }

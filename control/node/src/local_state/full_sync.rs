@@ -24,7 +24,7 @@ pub(super) struct FullSync {
 }
 
 impl FullSync {
-    /// The first one is due at once.
+    /// The first full sync is due at once.
     pub(super) fn new(now: Instant) -> FullSync {
         FullSync { due: now, servers: BTreeSet::new() }
     }
@@ -41,13 +41,13 @@ impl FullSync {
         self.servers = up;
     }
 
-    /// Records a complete one in a cluster of `nodes`.
+    /// Records a completed full sync in a cluster of `nodes`.
     pub(super) fn done(&mut self, nodes: usize, now: Instant, random: f64) {
         let scale = if nodes > SCALE_FROM { nodes.next_power_of_two().ilog2() - SCALE_FROM.ilog2() + 1 } else { 1 };
         self.due = now + (INTERVAL * scale).mul_f64(0.75 + random / 2.0);
     }
 
-    /// Records one that the leader did not complete.
+    /// Records a full sync that the leader did not complete.
     pub(super) fn failed(&mut self, now: Instant) {
         self.due = now + FAILED;
     }

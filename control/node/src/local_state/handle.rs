@@ -32,17 +32,17 @@ use super::files::Files;
 use super::journal::Survives;
 use super::record::Record;
 
-/// How long a leader must have been silent before a client is answered without it.
+/// How long a leader must have been silent before a client gets a response without it.
 const SILENCE_MAX: Duration = Duration::from_secs(3);
-/// How often a waiting write checks for that.
+/// How often a waiting write checks whether the leader is silent.
 const LOOK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// How long a leaving node waits for running writes.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
-/// How the leader's answer begins when a token lacks a permission.
+/// How the leader's response begins when a token lacks a permission.
 const DENIED: &str = "Permission denied";
 
-/// Where a write is.
+/// Where a write has been stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Written {
     /// In the registry, visible on this node.
@@ -57,7 +57,7 @@ pub enum WriteError {
     /// The registry refuses it. Nothing was written.
     #[error(transparent)]
     Cluster(#[from] Error),
-    /// The data folder cannot be written. The registry may have the write.
+    /// The data directory cannot be written. The registry may have the write.
     #[error("local state was not stored: {0}")]
     Store(#[from] std::io::Error),
 }
@@ -65,7 +65,7 @@ pub enum WriteError {
 /// Where the local state is stored.
 #[derive(Debug)]
 pub struct Folder {
-    /// The folder.
+    /// The directory.
     pub path: PathBuf,
     /// Whether a release without local state ran since it was written.
     pub outdated: bool,
@@ -84,9 +84,9 @@ pub(super) struct Shared {
     pub(super) entries: Mutex<Entries>,
     /// `None` keeps the state in memory, like the registry in `-dev` mode.
     files: Option<Files>,
-    /// Writers of the registry: those of clients share it, `sync` excludes them.
+    /// The lock for writing to the registry: shared by the writes of clients, exclusive for `sync`.
     pub(super) turn: Arc<RwLock<()>>,
-    /// Writes whose clients were answered before their end. They may still take effect.
+    /// Writes whose clients got a response before they completed. They may still take effect.
     unsettled: AtomicUsize,
     /// Whether the registry may lack something.
     pub(super) ahead: AtomicBool,
@@ -101,11 +101,11 @@ pub(super) struct Shared {
 }
 
 impl LocalState {
-    /// Opens the local state. The first time, and after an earlier release ran, it takes over what the copy of the registry
-    /// in the data folder has for this node. The copy may lack the last writes, which the first sync adds.
+    /// Opens the local state. The first time, and after an earlier release ran, it takes over what the copy of the
+    /// registry in the data directory has for this node. The copy may lack the last writes, which the first sync adds.
     ///
     /// # Errors
-    /// If the folder cannot be created or read.
+    /// If the directory cannot be created or read.
     pub async fn open(
         cluster: Cluster,
         acl: Arc<Acl>,
@@ -122,10 +122,11 @@ impl LocalState {
             interrupted = stored.interrupted;
             entries = Entries::new(node.clone(), stored.entries);
             if stored.incomplete || outdated {
-                // Until `complete` has succeeded, also if the agent is killed before.
+                // The mark stays until `complete` has succeeded, even if the agent is killed before.
                 files.set_incomplete()?;
                 let registry = cluster.registry();
-                // In a new data folder, nothing was registered, whatever the registry has under the name of this node.
+                // In a new data directory, nothing was registered, whatever the registry has under the name of this
+                // node.
                 incomplete = stored.used || registry.node(&node).is_some();
                 let adopted = entries.adopt(registered_on(&registry, &node));
                 files.journal.append(records(&entries, &adopted), Survives::PowerFailure).await?;
@@ -151,7 +152,7 @@ impl LocalState {
         Ok(LocalState { shared: Arc::new(shared) })
     }
 
-    /// Takes over what the leader's registry has for this node, if the local state lacks entries.
+    /// Adopts this node's rows from the leader's registry, if the local state lacks entries.
     pub(super) async fn complete(&self, registry: &Registry) -> Result<(), WriteError> {
         if !self.shared.incomplete.swap(false, Ordering::AcqRel) {
             return Ok(());
@@ -163,7 +164,7 @@ impl LocalState {
         Ok(())
     }
 
-    /// Takes over what the leader's registry has of writes that a kill interrupted.
+    /// Adopts from the leader's registry the results of writes that a kill interrupted.
     pub(super) async fn take_over_interrupted(&self, registry: &Registry) -> Result<(), WriteError> {
         let (ids, attempts): (Vec<_>, Vec<_>) =
             std::mem::take(&mut *self.shared.interrupted.lock()).into_iter().unzip();
@@ -194,7 +195,7 @@ impl LocalState {
     /// Writes a registration, a deregistration or the status of a check on this node.
     ///
     /// # Errors
-    /// If the registry refuses it, or the data folder cannot be written.
+    /// If the registry refuses it, or the data directory cannot be written.
     pub async fn write(&self, writer: Writer, command: Command) -> Result<Written, WriteError> {
         let command = Arc::new(command);
         let write = {
@@ -238,7 +239,7 @@ impl LocalState {
         }
     }
 
-    /// Returns `None` if the client was answered meanwhile. Takes `begun` if its end is stored with the result.
+    /// Returns `None` if the client got a response meanwhile. Takes `begun` if its end is stored with the result.
     async fn write_to_registry(
         &self,
         writer: &Writer,
@@ -246,7 +247,7 @@ impl LocalState {
         answer: &Answer,
         begun: &mut Option<AttemptId>,
     ) -> Option<Result<Written, WriteError>> {
-        // With what the registry has lost: the command may add to it.
+        // Include the entries that the registry has lost, because the command may add to them.
         let before = self.view();
         let outcome = self.propose(writer, command.clone()).await;
         if !answer.take() {
@@ -277,7 +278,7 @@ impl LocalState {
     /// Stores a write for `sync`, without waiting for a leader.
     ///
     /// # Errors
-    /// If it does not fit what this node knows, or the data folder cannot be written.
+    /// If it does not fit what this node knows, or the data directory cannot be written.
     pub async fn keep(&self, writer: Writer, command: Command) -> Result<Written, WriteError> {
         let before = self.view();
         let after = after(&before, &command).map_err(Error::Refused)?;
@@ -290,7 +291,7 @@ impl LocalState {
     /// Forgets the entries of a registration: its application keeps them registered.
     ///
     /// # Errors
-    /// If the data folder cannot be written.
+    /// If the data directory cannot be written.
     pub async fn disown(&self, instance: Option<&InstanceId>, checks: &[CheckId]) -> Result<(), WriteError> {
         let services = instance.cloned().map(Key::Service).into_iter();
         let keys: Vec<Key> = services.chain(checks.iter().cloned().map(Key::Check)).collect();
@@ -361,7 +362,7 @@ impl LocalState {
         task.await
     }
 
-    /// Waits until no leader has answered for a while.
+    /// Waits until no leader has responded for a while.
     async fn leaderless(&self) {
         loop {
             let stale = self.shared.cluster.query(Consistency::Stale).await;
@@ -372,8 +373,8 @@ impl LocalState {
         }
     }
 
-    /// Whose permissions a definition of a configuration file is registered with: those of its own token, of the token for
-    /// configuration files, or of the node.
+    /// The permissions that a definition of a configuration file is registered with: those of its own token, of the
+    /// token for configuration files, or of the node.
     #[must_use]
     pub fn writer_of_definition(&self, own: Option<&Text>) -> Writer {
         let token = own.cloned().or_else(|| self.shared.acl.definitions_token());
@@ -395,7 +396,7 @@ impl LocalState {
         is_usual.then(|| self.shared.entries.lock().add(Registered { writer: writer.clone(), ..rows }))?
     }
 
-    /// Takes over the effect of a command. Returns the keys to store.
+    /// Records the effect of a command. Returns the keys to store.
     fn record(&self, command: &Command, effect: &Effect<'_>, writer: &Writer) -> Vec<Key> {
         let changed = {
             let mut entries = self.shared.entries.lock();
@@ -406,7 +407,7 @@ impl LocalState {
             }
             changed
         };
-        // What is written now is newer than what was interrupted before the start.
+        // This write supersedes any write of these entries that was interrupted before the start.
         self.shared.interrupted.lock().retain(|id, attempt| {
             let outdated = attempt.keys.iter().any(|key| changed.contains(key));
             if outdated {
@@ -440,7 +441,7 @@ impl LocalState {
         tokio::time::timeout(PAUSE_MAX, self.shared.turn.clone().write_owned()).await.ok()
     }
 
-    /// Records that the agent stops in good order. Heartbeats received until now count after a quick restart.
+    /// Records that the agent stops gracefully. Heartbeats received until now count after a quick restart.
     pub fn stopped(&self) {
         if let Some(Err(error)) = self.shared.files.as_ref().map(Files::set_stopped) {
             warn!(
@@ -456,7 +457,7 @@ fn records(entries: &Entries, keys: &[Key]) -> Vec<Record> {
     keys.iter().map(|key| Record::Entry(key.clone(), entries.get(key).cloned())).collect()
 }
 
-/// The right to answer the client of a write, which only one of two tasks gets.
+/// The right to respond to the client of a write, which only one of two tasks gets.
 #[derive(Clone)]
 pub struct Answer(Arc<AtomicBool>);
 

@@ -17,10 +17,10 @@ const GROWTH: u64 = 4;
 const COMPACT_MIN: u64 = 1 << 20;
 /// Lines are written in pieces of about this size, so that many need little memory.
 const PIECE_BYTES: usize = 32 << 10;
-/// Written ahead of the lines: a sync within them need not wait for the journal of the file system.
+/// Zeros written ahead of the lines, so that a sync within that space need not wait for the journal of the file system.
 static ZEROS: [u8; 64 << 10] = [0; 64 << 10];
 
-/// What a record survives once it is acknowledged.
+/// The kind of failure that a record survives once it is acknowledged.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Survives {
     Kill,
@@ -68,7 +68,7 @@ struct Writer {
     /// `None` after a failure, which may have left a part of a line.
     file: Option<File>,
     length: u64,
-    /// The length with the zeros.
+    /// The length of the file, including the zeros written ahead.
     allocated: u64,
     compact_at: u64,
 }

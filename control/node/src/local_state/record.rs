@@ -14,7 +14,7 @@ use twox_hash::XxHash3_64;
 use super::attempt::{Attempt, AttemptId};
 use super::entry::{Entry, Key};
 
-/// The length of what precedes the record in a line.
+/// The length of the checksum and the space before a record.
 const CHECKSUM_LEN: usize = 17;
 
 /// A change of the local state.
@@ -24,7 +24,7 @@ pub(super) enum Record {
     Entry(Key, Option<Entry>),
     /// A write of the registry begins.
     Begin(AttemptId, Attempt),
-    /// Its result is stored.
+    /// The result of a write is stored.
     End(AttemptId),
 }
 
@@ -102,7 +102,7 @@ pub(super) fn current_lines(mut lines: impl BufRead) -> io::Result<Option<Vec<Ra
     Ok(Some(places))
 }
 
-/// What records lead to.
+/// The state that results from the records.
 #[derive(Default)]
 pub(super) struct Contents {
     pub(super) entries: BTreeMap<Key, Entry>,
@@ -130,7 +130,7 @@ impl Contents {
         Ok(contents)
     }
 
-    /// Writes the fewest lines that lead here, and returns their length.
+    /// Writes the fewest lines that reproduce this state, and returns their length.
     pub(super) fn write(&self, to: &mut dyn Write) -> io::Result<u64> {
         let entries = self.entries.iter().map(|(key, entry)| Record::Entry(key.clone(), Some(entry.clone())));
         let attempts = self.attempts.iter().map(|(id, attempt)| Record::Begin(*id, attempt.clone()));

@@ -8,7 +8,7 @@ use callboard_registry::Registry;
 
 use super::entry::Registered;
 
-/// Where the instances and checks of a node are in memory.
+/// The memory addresses of a node's instances and checks.
 pub(super) struct RowAddresses<'a> {
     sorted: Vec<usize>,
     /// No other row can get one of the addresses while the registry exists.

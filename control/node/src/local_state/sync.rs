@@ -107,13 +107,10 @@ impl Sync {
             self.store(newer).await;
         }
         if let Err(error) = local.take_over_interrupted(&view.registry).await {
-            warn!(
-                error = &error as &dyn std::error::Error,
-                "could not store what the registry has of interrupted writes"
-            );
+            warn!(error = &error as &dyn std::error::Error, "could not store the results of interrupted writes");
         }
         if let Err(error) = local.complete(&view.registry).await {
-            warn!(error = &error as &dyn std::error::Error, "could not store what the registry has for this agent");
+            warn!(error = &error as &dyn std::error::Error, "could not store the entries adopted from the registry");
         }
         self.current = true;
         self.forget_reaped(&view.registry).await;
@@ -180,7 +177,7 @@ impl Sync {
         complete
     }
 
-    /// Takes over what changed in the registry. Returns what is missing there and may be written now.
+    /// Adopts changes from the registry. Returns the writes that the registry lacks and that are due.
     async fn compare(&mut self, registry: impl Fn() -> Arc<Registry>) -> Vec<(Key, Writer, Vec<Command>)> {
         self.note_critical(&registry());
         let shared = &self.local.shared;

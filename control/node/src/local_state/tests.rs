@@ -69,14 +69,14 @@ fn register(instance: Option<Instance>, checks: Vec<Check>, checks_replace: bool
     Command::Register(Box::new(Registration { node: node(), node_update, instance, checks, checks_replace }))
 }
 
-/// As an application registers it that names the node.
+/// The registration of an application that names the node.
 fn register_as_application(instance: Option<Instance>, checks: Vec<Check>) -> Command {
     let Command::Register(mut registration) = register(instance, checks, false) else { unreachable!() };
     registration.set_of_application();
     Command::Register(registration)
 }
 
-/// As `/v1/catalog/register` does it.
+/// A registration through `/v1/catalog/register`.
 fn register_in_catalog(instance: Option<Instance>, checks: Vec<Check>) -> Command {
     let external = |check| Check { owner: CheckOwner::Catalog, definition: None, ..check };
     register(instance, checks.into_iter().map(external).collect(), false)
@@ -149,10 +149,10 @@ impl Host {
         view
     }
 
-    /// As the handle does it.
+    /// Writes a command as `LocalState` does.
     fn write(&mut self, command: &Command, leader: bool) {
         if leader && self.entries.has_deregistered() {
-            // Until the registry knows it, it accepts checks of a deregistered service.
+            // Until the registry has the deregistration, it accepts checks of the service.
             self.sync();
         }
         let before = self.view();

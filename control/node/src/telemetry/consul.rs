@@ -94,7 +94,7 @@ impl Telemetry {
             ("state.service_instances", instances as f64),
             ("state.services", registry.services().count() as f64),
         ];
-        // Only the leader knows.
+        // Only the leader knows the health of the servers.
         gauges.extend(health.into_iter().flatten());
         gauges
     }

@@ -34,7 +34,7 @@ pub struct Telemetry {
     pub(super) state: StateGauges,
     pub(super) dns: Arc<DnsCounters>,
     pub(super) naming: Naming,
-    /// The writes of clients, by the place in [`OPERATIONS`].
+    /// The writes of clients, by their index in [`OPERATIONS`].
     pub(super) operations: [Timings; OPERATIONS.len()],
     pub(super) server: ServerMetrics,
     pub(super) token_resolution: Timings,
@@ -47,7 +47,7 @@ pub(super) struct Route {
     pub(super) seconds: Histogram,
     /// Recent response times.
     pub(super) timings: Timings,
-    /// What a write to it counts as.
+    /// The operation that a write to this route counts as.
     pub(super) operation: Option<usize>,
 }
 

@@ -5,7 +5,7 @@
 pub struct Naming {
     /// The prefix of every name.
     pub prefix: String,
-    /// A gauge has one name with each of these; without any, its name is like others.
+    /// A gauge is reported once with each of these host names; without any, it is named like other metrics.
     pub hosts: Vec<String>,
     /// Whether Consul's Prometheus text is enabled.
     pub prometheus: bool,

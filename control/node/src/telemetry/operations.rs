@@ -1,4 +1,4 @@
-//! What a write of a client counts as in Consul's metrics.
+//! Maps the writes of clients to the operations in Consul's metrics.
 
 /// The operations, by Consul's names.
 pub const OPERATIONS: [&str; 12] = [
@@ -16,7 +16,7 @@ pub const OPERATIONS: [&str; 12] = [
     "txn.apply",
 ];
 
-/// Routes that begin so, and the operation; the first match counts.
+/// Route prefixes, each with its operation; the first match applies.
 const ROUTES: [(&str, &str); 17] = [
     ("/v1/acl/login", "acl.login"),
     ("/v1/acl/logout", "acl.logout"),
@@ -37,7 +37,7 @@ const ROUTES: [(&str, &str); 17] = [
     ("/v1/txn", "txn.apply"),
 ];
 
-/// The place in [`OPERATIONS`] of a write to a route.
+/// The index in [`OPERATIONS`] of a write to a route.
 #[must_use]
 pub fn operation(route: &str) -> Option<usize> {
     let (_, name) = ROUTES.iter().find(|(beginning, _)| route.starts_with(beginning))?;

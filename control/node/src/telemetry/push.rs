@@ -1,6 +1,6 @@
 //! Sends the metrics to servers that collect them, after every interval.
 //!
-//! A server that is slow or away misses the interval: nothing is kept for it, and no request waits for it.
+//! A server that is slow or unreachable misses the interval: nothing is kept for it, and no request waits for it.
 
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};

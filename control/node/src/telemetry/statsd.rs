@@ -10,12 +10,12 @@ use super::consul::label;
 /// The largest datagram that is not split on the way, less the headers.
 const DATAGRAM_MAX: usize = 1400;
 
-/// Where labels and the host name stand.
+/// How labels and the host name are encoded.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Dialect<'a> {
     /// In the name.
     Plain,
-    /// Labels are tags, beside these of the settings. The receiver adds the host name.
+    /// Labels are tags, in addition to these configured tags. The receiver adds the host name.
     Tagged(&'a [String]),
 }
 

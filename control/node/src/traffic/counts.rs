@@ -1,11 +1,11 @@
-//! Numbers of calls, and the last calls of a pair that has too few in one summary to be judged.
+//! Call counts, and the recent calls of a caller and service whose last summary has too few calls to judge.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 /// The number of calls that is enough to judge a service.
 pub(super) const SAMPLE: u64 = 20;
-/// How long a call is remembered for that.
+/// How long a call is remembered for judging a service.
 const KEPT: Duration = Duration::from_secs(60);
 
 /// Calls by outcome.
@@ -14,7 +14,7 @@ pub(super) struct Counts {
     begun: u64,
     /// The calls that did not succeed.
     pub(super) failed: u64,
-    /// Those of them that got no response.
+    /// The failed calls that got no response.
     pub(super) unanswered: u64,
 }
 

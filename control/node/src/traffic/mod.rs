@@ -1,4 +1,4 @@
-//! Who calls whom, by the summaries that SDKs and sidecars send.
+//! Which services call each other, according to the summaries that SDKs and sidecars send.
 //!
 //! The leader keeps the last summary of each process in memory. Nothing goes through the log: a new leader has the whole
 //! picture after one round of summaries. Time is an argument.

@@ -13,9 +13,9 @@ use super::counts::Counts;
 
 /// The minimum number and share of failed calls for a warning about a service.
 const WARNING: (u64, f64) = (3, 0.01);
-/// The same for a critical problem.
+/// The minimum number and share of failed calls for a critical problem.
 const CRITICAL: (u64, f64) = (5, 0.05);
-/// The same for an instance that is not ejected.
+/// The minimum number and share of failed calls for an instance that is not ejected.
 const INSTANCE: (u64, f64) = (3, 0.05);
 /// The maximum number of instances in a problem.
 const INSTANCES_MAX: usize = 10;
@@ -31,7 +31,7 @@ pub struct CallProblem {
     pub service: String,
     /// Whether at least 5 calls and 5 % of the calls failed; otherwise it is a warning.
     pub critical: bool,
-    /// What is wrong, for people.
+    /// A readable description of the problem.
     pub(crate) text: String,
     /// Whether the failures are spread over all called instances.
     pub alike: bool,
@@ -50,7 +50,7 @@ pub struct FailingInstance {
     pub id: String,
     /// Its node.
     pub node: String,
-    /// What is wrong, for people.
+    /// A readable description of the problem.
     pub(crate) text: String,
 }
 
@@ -133,8 +133,8 @@ fn reaches(counts: Counts, (failed, share): (u64, f64)) -> bool {
     counts.failed >= failed && counts.failed_share() >= share
 }
 
-/// Whether most instances had a failure, and each had between half and twice its part of them. Two calls more or less are
-/// chance.
+/// Whether most instances had a failure, and each had between half and twice its part of them. A difference of two
+/// calls counts as noise.
 fn fail_alike(called: &[Counts]) -> bool {
     let mut all = Counts::default();
     called.iter().for_each(|counts| all.add(*counts));

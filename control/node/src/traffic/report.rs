@@ -43,9 +43,9 @@ pub struct Figures {
     pub(crate) processes: usize,
     /// Calls a second.
     pub rate: f64,
-    /// The share of them that failed or were unanswered, in 0..=1. The success rate is 1 minus this.
+    /// The share of the calls that failed or got no response, in 0..=1. The success rate is 1 minus this.
     pub error_share: f64,
-    /// The share of them that timed out or were cancelled; part of `ErrorShare`.
+    /// The share of the calls that timed out or were cancelled; part of `ErrorShare`.
     #[serde(default)]
     pub unanswered_share: f64,
     /// The median time to the response headers, in milliseconds; null if no call was timed.
@@ -67,12 +67,12 @@ pub struct EndpointFigures {
     pub node: String,
     /// Calls a second.
     pub rate: f64,
-    /// The share of them that failed or were unanswered, in 0..=1. The success rate is 1 minus this.
+    /// The share of the calls that failed or got no response, in 0..=1. The success rate is 1 minus this.
     pub error_share: f64,
-    /// The share of them that timed out or were cancelled; part of `ErrorShare`.
+    /// The share of the calls that timed out or were cancelled; part of `ErrorShare`.
     #[serde(default)]
     pub unanswered_share: f64,
-    /// Who has ejected it, and why.
+    /// The callers that have ejected the endpoint, with the causes.
     pub ejections: Vec<Ejection>,
 }
 

@@ -12,11 +12,11 @@ use tracing::warn;
 
 use super::counts::{Counts, LastCalls};
 
-/// The most memory of all summaries, in bytes.
+/// The maximum memory of all summaries, in bytes.
 const SIZE_MAX: usize = 64 << 20;
-/// The most pairs of caller and service that stay listed without calls.
+/// The maximum number of pairs of caller and service that stay listed without calls.
 const PAIRS_MAX: usize = 20_000;
-/// How long they stay.
+/// How long a pair without calls stays listed.
 const PAIR_KEPT: Duration = Duration::from_secs(300);
 /// The interval grows by this for each process, so that the leader gets about 200 summaries a second at most.
 const MS_PER_PROCESS: usize = 5;
@@ -47,7 +47,7 @@ pub(super) struct Stored {
     expires: Instant,
 }
 
-/// What is remembered of the calls of a caller to a service.
+/// The recent calls of a caller to a service.
 #[derive(Debug, Clone)]
 pub(super) struct Pair {
     pub(super) last: LastCalls,
@@ -57,7 +57,7 @@ pub(super) struct Pair {
 /// Checks a summary.
 ///
 /// # Errors
-/// What is wrong with it, and what is accepted.
+/// Names the invalid field and what is accepted.
 pub fn validate(summary: &TrafficSummary) -> Result<(), String> {
     ServiceName::parse(&summary.caller).map_err(|error| format!("Invalid Caller: {error}"))?;
     if !(1..=PROCESS_MAX).contains(&summary.process.len()) {
@@ -87,7 +87,7 @@ impl TrafficTable {
         receipt.stored = self.size + size <= SIZE_MAX;
         if !receipt.stored {
             if self.full.replace(now).is_none() {
-                warn!(bytes_max = SIZE_MAX, "the table of traffic summaries is full; figures are incomplete");
+                warn!(bytes_max = SIZE_MAX, "the table of traffic summaries is full; metrics are incomplete");
             }
             return receipt;
         }
@@ -132,7 +132,7 @@ impl TrafficTable {
     }
 }
 
-/// The memory of a summary in the table, about.
+/// The approximate memory of a summary in the table.
 fn size(summary: &TrafficSummary) -> usize {
     let of_service = |calls: &ServiceCalls| {
         let names: usize = calls.endpoints.iter().map(|endpoint| endpoint.id.len() + endpoint.node.len()).sum();

@@ -1,4 +1,4 @@
-//! Summaries in, reports out.
+//! Tests of the reports that result from summaries.
 
 use std::time::{Duration, Instant};
 

@@ -9,12 +9,12 @@ use crate::api_target::Target;
 /// A watch of the configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WatchDefinition {
-    /// What is watched.
+    /// The type of the watch.
     pub kind: Type,
     /// The query without its index.
     pub target: Target,
     /// `None` for the agent's default token.
     pub token: Option<Secret>,
-    /// What receives each change.
+    /// The handler that receives each change.
     pub handler: Handler,
 }

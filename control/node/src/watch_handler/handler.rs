@@ -1,4 +1,4 @@
-//! What a watch of the agent does with a change: it runs a program or sends an HTTP request.
+//! The handler of a watch in the agent: it runs a program or sends an HTTP request.
 
 use std::time::Duration;
 

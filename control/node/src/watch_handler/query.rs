@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::api_target::Target;
 
-/// What to watch.
+/// The type of a watch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 #[value(rename_all = "snake_case")]
 pub enum Type {
@@ -42,7 +42,7 @@ pub struct Found {
 }
 
 impl Found {
-    /// What a handler receives.
+    /// The line of JSON that a handler receives.
     pub fn line(&self) -> String {
         format!("{}\n", self.value)
     }

@@ -146,9 +146,9 @@ impl AclCommand {
 /// Whether a row must be new or exist already.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Write {
-    /// It must be new.
+    /// The row must be new.
     Create,
-    /// It must exist.
+    /// The row must exist.
     Update,
 }
 

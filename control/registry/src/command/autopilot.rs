@@ -56,7 +56,7 @@ pub enum AutopilotCommand {
     Begin(AutopilotSettings),
     /// Replaces the settings.
     Set {
-        /// The new ones.
+        /// The new settings.
         settings: AutopilotSettings,
         /// Only if this is the index of their last change; zero means that there must be none.
         cas: Option<Index>,

@@ -1,4 +1,4 @@
-//! The certificate authority of the mesh: its roots, its settings, and writes to them.
+//! The CA of the mesh: its roots, its settings, and writes to them.
 
 use std::fmt;
 
@@ -46,7 +46,7 @@ pub struct CaRoot {
     pub signing_key_id: Text,
     /// The start of its validity.
     pub not_before: i64,
-    /// The end of its validity.
+    /// When it expires.
     pub not_after: i64,
     /// Its certificate, PEM.
     pub certificate: Text,
@@ -68,7 +68,7 @@ pub struct CaRoot {
     pub modified: Index,
 }
 
-/// The settings of the certificate authority.
+/// The settings of the CA.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CaSettings {
     /// The settings as canonical JSON, without secrets.
@@ -81,7 +81,7 @@ pub struct CaSettings {
     pub modified: Index,
 }
 
-/// A write to the certificate authority.
+/// A write to the CA.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum ConnectCommand {
     /// Creates the mesh, unless it exists.
@@ -93,7 +93,7 @@ pub enum ConnectCommand {
         /// The settings.
         settings: CaSettings,
     },
-    /// Replaces the settings and optionally the active root, unless the authority has changed since `seen`.
+    /// Replaces the settings and optionally the active root, unless the CA has changed since `seen`.
     Configure {
         /// The settings.
         settings: CaSettings,

@@ -1,4 +1,4 @@
-//! What an operator decides about an instance or a node.
+//! Commands for operators' decisions about an instance or a node.
 
 use std::time::Duration;
 
@@ -12,21 +12,21 @@ pub struct DecisionCommand {
     pub node: NodeName,
     /// The instance; none for the node itself.
     pub instance: InstanceId,
-    /// What to do.
+    /// The change.
     pub verb: DecisionVerb,
 }
 
 /// A change of the decisions about one instance or node. To make a decision, the instance or node must be registered.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum DecisionVerb {
-    /// Takes it out of use.
+    /// Starts maintenance.
     Maintain {
         /// Its maintenance check, with the reason.
         check: Box<Check>,
         /// How long the decisions outlast its registration.
         forget_after: Duration,
     },
-    /// Puts it back into use.
+    /// Ends maintenance.
     EndMaintenance,
     /// Sets the weights of an instance.
     Weigh {
@@ -39,7 +39,7 @@ pub enum DecisionVerb {
     },
     /// Lets the weights of the registration count again.
     ResetWeights,
-    /// Ends all decisions, unless it was registered again in the meantime.
+    /// Ends all decisions, unless the instance or node was registered again in the meantime.
     Expire {
         /// The index at which it was deregistered.
         gone: Index,

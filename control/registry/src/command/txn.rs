@@ -28,7 +28,7 @@ pub enum TxnOp {
 /// The operations on a key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum KvVerb {
-    /// Writes it.
+    /// Writes the key.
     Set {
         /// The value.
         value: Arc<[u8]>,
@@ -37,9 +37,9 @@ pub enum KvVerb {
         /// The condition.
         condition: KvCondition,
     },
-    /// Reads it.
+    /// Reads the key.
     Get,
-    /// Reads it; a missing key is shown as empty.
+    /// Reads the key; a missing key is shown as empty.
     GetOrEmpty,
     /// Reads every key with this prefix.
     GetTree,
@@ -47,9 +47,9 @@ pub enum KvVerb {
     CheckIndex(Index),
     /// Checks that this session holds its lock.
     CheckSession(Text),
-    /// Checks that it does not exist.
+    /// Checks that the key does not exist.
     CheckNotExists,
-    /// Removes it; with an index only if that is the index of its last change.
+    /// Removes the key; with an index only if that is the index of its last change.
     Delete(Option<Index>),
     /// Removes every key with this prefix.
     DeleteTree,
@@ -58,11 +58,11 @@ pub enum KvVerb {
 /// The operations on a row of the catalog.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum RowVerb<T> {
-    /// Reads it.
+    /// Reads the row.
     Get,
-    /// Writes it; with an index only if that is the index of its last change. Zero means that it must not exist.
+    /// Writes the row; with an index only if that is the index of its last change. Zero means that it must not exist.
     Set(Box<T>, Option<Index>),
-    /// Removes it; with an index only if that is the index of its last change.
+    /// Removes the row; with an index only if that is the index of its last change.
     Delete(Option<Index>),
 }
 

@@ -101,7 +101,7 @@ pub enum Command {
         /// Only if this is the index of its last change.
         cas: Option<Index>,
     },
-    /// Changes the certificate authority of the mesh, or issues a serial number.
+    /// Changes the CA of the mesh, or issues a serial number.
     Connect(ConnectCommand),
     /// Creates a session with a new id.
     SessionCreate(Box<SessionRow>),

@@ -1,4 +1,4 @@
-//! The table of the mesh's certificate authority.
+//! The table of the mesh's CA.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::command::{CaRoot, CaSettings};
 
-/// The certificate authority.
+/// The CA.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct ConnectTable {
     pub(crate) trust_domain: Text,

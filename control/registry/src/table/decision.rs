@@ -1,4 +1,4 @@
-//! What an operator decided about one instance or node.
+//! The row with operators' decisions about one instance or node.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +17,7 @@ pub struct DecisionRow {
     pub instance: InstanceId,
     /// The service that the operator was permitted to change. An instance of another service with the same id is not affected.
     pub service: ServiceName,
-    /// The maintenance check, if it is out of use.
+    /// The maintenance check, if the subject is in maintenance.
     pub maintenance: Option<Arc<Check>>,
     /// The weight while all checks pass, if it is set.
     pub passing: Option<u16>,
@@ -25,7 +25,7 @@ pub struct DecisionRow {
     pub warning: Option<u16>,
     /// How long the decisions outlast the registration.
     pub forget_after: Duration,
-    /// The index at which it was deregistered; `None` while it is registered.
+    /// The index at which the subject was deregistered; `None` while it is registered.
     pub gone: Option<Index>,
     /// The instance as its owner registered it, while the catalog shows it with the weights of this row.
     pub registered: Option<Arc<Instance>>,

@@ -1,4 +1,4 @@
-//! The table of services with mesh TLS, and the numbers of their virtual addresses.
+//! The table of services with mutual TLS, and the numbers of their virtual addresses.
 
 use std::sync::Arc;
 
@@ -32,7 +32,7 @@ pub(crate) struct MeshMembers {
 pub(crate) struct MeshRows(Vec<(ServiceName, u32)>);
 
 impl MeshTable {
-    /// Adds an instance, if it accepts mesh TLS.
+    /// Adds an instance, if it accepts mutual TLS.
     pub(crate) fn join(&mut self, place: &InstanceKey, instance: &Instance) {
         let Some(service) = instance.mesh_service() else { return };
         let speakers = self.services.entry(service.folded());

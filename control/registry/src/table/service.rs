@@ -6,7 +6,7 @@ use std::sync::Arc;
 use callboard_proto::{Index, InstanceId, NodeName, ServiceName};
 use imbl::OrdSet;
 
-/// The most changes that a service remembers.
+/// The maximum number of changes that a service remembers.
 const RECENT_MAX: usize = 16;
 
 /// A service.
@@ -14,11 +14,11 @@ const RECENT_MAX: usize = 16;
 pub struct ServiceRow {
     /// The name as it was first registered.
     pub name: ServiceName,
-    /// The index of the last change that may affect its health answer.
+    /// The index of the last change that may affect its health response.
     pub index: Index,
     /// Its instances, by node and id.
     pub(crate) members: OrdSet<(NodeName, InstanceId)>,
-    /// Saves readers a comparison of all instances. It is in no checkpoint, and no answer depends on it.
+    /// Saves readers a comparison of all instances. It is in no checkpoint, and no response depends on it.
     recent: Option<Arc<Recent>>,
 }
 

@@ -26,7 +26,7 @@ pub(crate) struct SlotTable {
     services: OrdMap<ServiceName, Arc<Slots>>,
     /// The services without instances, as rows, which need less memory than the maps.
     gone: OrdMap<ServiceName, Arc<SlotRows>>,
-    /// The same, the oldest first.
+    /// The services without instances, the oldest first.
     gone_order: OrdSet<(Option<Index>, ServiceName)>,
 }
 

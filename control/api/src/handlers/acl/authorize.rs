@@ -11,7 +11,7 @@ use crate::request::Call;
 use crate::route::{Route, get, post, ready};
 use crate::route_schema::*;
 
-/// The most permission checks in one request.
+/// The maximum number of permission checks in one request.
 const QUESTIONS_MAX: usize = 1024;
 
 pub(crate) const ROUTES: &[Route] = &[

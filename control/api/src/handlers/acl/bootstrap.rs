@@ -77,7 +77,7 @@ async fn bootstrap(call: &mut Call<'_>) -> Result<Response, Failure> {
     Ok(json(&Token { id: secret.reveal().to_string(), ..token }, call.pretty()))
 }
 
-/// The reset index that an operator wrote into the data folder to allow another bootstrap.
+/// The reset index that an operator wrote into the data directory to allow another bootstrap.
 fn reset(call: &Call<'_>) -> Option<Index> {
     let path = call.api.acl.settings().reset_file.as_ref()?;
     let text = match std::fs::read_to_string(path) {
@@ -109,7 +109,7 @@ async fn agent_token(call: &mut Call<'_>) -> Result<Response, Failure> {
     call.api.acl.set_token(token_use, &request.token).map_err(|error| {
         warn!(error = &error as &dyn std::error::Error, "could not store an agent token");
         Failure::Refused(
-            "the token is in use until this node stops, but could not be stored in the data folder".to_owned(),
+            "the token is in use until this node stops, but could not be stored in the data directory".to_owned(),
         )
     })?;
     Ok(reply::empty())

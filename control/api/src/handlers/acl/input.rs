@@ -17,7 +17,7 @@ use crate::input::clip;
 use crate::reply::Failure;
 use crate::request::{BODY_MAX, Call};
 
-/// The most links of one kind in a token or role.
+/// The maximum number of links of one kind in a token or role.
 const LINKS_MAX: usize = 256;
 /// The longest name, description or value.
 const NAME_MAX: usize = 256;

@@ -25,7 +25,7 @@ pub(crate) type Missing = (StatusCode, &'static str);
 
 struct Shown<F> {
     table: AclTopic,
-    /// The encoded answer; `None` if the requested row does not exist.
+    /// The encoded response; `None` if the requested row does not exist.
     find: F,
     missing: Option<Missing>,
 }
@@ -56,7 +56,7 @@ impl<F: Fn(&Registry) -> Option<Bytes>> BlockingQuery for Shown<F> {
     }
 }
 
-/// Answers with the rows of a table that match the filter.
+/// Responds with the rows of a table that match the filter.
 pub(crate) async fn rows<S: Shape, T: Serialize>(
     call: &Call<'_>,
     table: AclTopic,
@@ -74,7 +74,7 @@ pub(crate) async fn rows<S: Shape, T: Serialize>(
     read(call, &options, &Shown { table, find, missing: None }).await
 }
 
-/// Answers with one row of a table.
+/// Responds with one row of a table.
 pub(crate) async fn row<T: Serialize>(
     call: &Call<'_>,
     table: AclTopic,

@@ -75,7 +75,7 @@ fn shown(api: &Api, info: &MemberInfo, status: MemberStatus) -> Value {
                 ("acls", u8::from(api.acl.is_enabled()).to_string()),
                 ("ft_fs", "1".to_owned()),
                 ("ft_si", "1".to_owned()),
-                // Other members do not tell their gRPC ports.
+                // Other members do not announce their gRPC ports.
                 ("grpc_port", if is_own { api.identity.grpc_ports.0 } else { -1 }.to_string()),
                 ("grpc_tls_port", if is_own { api.identity.grpc_ports.1 } else { -1 }.to_string()),
             ];
@@ -149,7 +149,7 @@ async fn join(call: &Call<'_>) -> Result<Response, Failure> {
     Ok(reply::empty())
 }
 
-/// Responds when the other members know, as Consul does.
+/// Responds when the other members know of the leave, as Consul does.
 async fn leave(call: &Call<'_>) -> Result<Response, Failure> {
     call.permit(Resource::Agent, call.api.identity.node_name.as_str(), Level::Write)?;
     call.api.leave.cancel();

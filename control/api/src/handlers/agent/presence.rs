@@ -34,7 +34,8 @@ pub(super) const PRESENCE: &[Parameter] = &[parameter(
 )];
 const PARAMETER: &str = "presence";
 const HEADER: HeaderName = HeaderName::from_static("x-callboard-presence");
-/// How long the leader may take to hear of a loss. Later, the process may not have reached it either.
+/// How long reporting a lost presence to the leader may take. After a longer outage, the process may have been unable
+/// to reach the leader too.
 const REPORT_MAX: Duration = Duration::from_secs(1);
 
 /// The presence that a heartbeat names.

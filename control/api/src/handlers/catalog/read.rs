@@ -150,7 +150,7 @@ struct Services {
 }
 
 impl Services {
-    /// Whether the answer depends on node rows.
+    /// Whether the response depends on node rows.
     fn needs_nodes(&self) -> bool {
         !self.options.node_meta.is_empty() || self.options.filter.is_some() || self.options.peer.is_some()
     }

@@ -1,4 +1,4 @@
-//! A response of lines that does not end: news, at most four times a second, and a sign of life every second.
+//! A streamed response of lines: changes at most four times a second, and a keepalive every second.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +19,7 @@ use crate::reply::{Failure, Response};
 use crate::request::Call;
 use crate::response_body::{LineStream, ResponseBody};
 
-/// The least time between two answers or lines with news.
+/// The minimum time between two responses or lines with changes.
 pub(super) const GATHER: Duration = Duration::from_millis(250);
 /// The longest time without a line, so that a client notices within two seconds that a server hangs.
 const SILENCE_MAX: Duration = Duration::from_secs(1);
@@ -42,7 +42,7 @@ impl Freshness {
     }
 }
 
-/// What the lines tell.
+/// The source of a stream's lines.
 pub(super) trait News: Send + 'static {
     /// A line as JSON. Without `silent`, `None` if there is nothing new.
     fn line(&mut self, api: &Api, access: &Access, freshness: Freshness, silent: bool) -> Option<Bytes>;
@@ -79,7 +79,7 @@ struct Lines<N> {
 }
 
 impl<N: News> Lines<N> {
-    /// Waits for the next line; `None` ends the stream. The client asks again, and learns why if it has to.
+    /// Waits for the next line; `None` ends the stream. The client reconnects, and then receives any error.
     async fn next(&mut self) -> Option<Bytes> {
         // The first line tells that the stream has begun.
         let mut silent = self.sent.is_none();

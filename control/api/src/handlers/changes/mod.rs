@@ -1,6 +1,6 @@
-//! `/v1/changes…`: what changed lately, as topics and as a log.
+//! `/v1/changes…`: recent changes, as topics and as a log.
 //!
-//! Both have a form that does not end, for clients that show the present state: `lines` sends it.
+//! Both have a streaming form, for clients that show the present state: `lines` sends it.
 
 mod lines;
 pub(crate) mod rows;

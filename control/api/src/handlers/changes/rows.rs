@@ -26,7 +26,7 @@ const SELECT: &[Parameter] = &[
     parameter("node", "Return only changes on this node", Value::Text),
     parameter("service", "Return only changes of this service", Value::Text),
     parameter("check", "Return only changes of checks with this id", Value::Text),
-    parameter("limit", "The most changes to return, the latest ones", Value::Number),
+    parameter("limit", "The maximum number of changes to return, the latest ones", Value::Number),
 ];
 
 pub(crate) const ROUTES: &[Route] = &[Route {
@@ -39,7 +39,7 @@ pub(crate) const ROUTES: &[Route] = &[Route {
 
 const INDEX: HeaderName = HeaderName::from_static(meta::INDEX);
 
-/// What a caller asks for.
+/// The filters of a request.
 struct Selection {
     filter: RowFilter,
     limit: usize,

@@ -70,7 +70,7 @@ async fn topics(call: &Call<'_>) -> Result<Response, Failure> {
 struct Topics {
     /// The last index that the client knows.
     index: Option<Index>,
-    /// What it has been told, once it was told anything.
+    /// The position of the last line that was sent; `None` before the first one.
     position: Option<Position>,
     /// The permissions that the lines were written for.
     rights: Option<Text>,

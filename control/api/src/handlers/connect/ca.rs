@@ -1,4 +1,4 @@
-//! `/v1/connect/ca…`: root certificates and settings of the certificate authority.
+//! `/v1/connect/ca…`: root certificates and settings of the CA.
 
 use std::sync::Arc;
 
@@ -35,9 +35,9 @@ pub(crate) const ROUTES: &[Route] = &[
     Route {
         path: "/v1/connect/ca/configuration",
         operations: &[
-            route::get("Read the configuration of the certificate authority", |call| Box::pin(configuration(call)))
+            route::get("Read the configuration of the CA", |call| Box::pin(configuration(call)))
                 .returns(schema_of::<CaConfigurationShown>()),
-            route::put("Update the configuration of the certificate authority", |call| Box::pin(configure(call)))
+            route::put("Update the configuration of the CA", |call| Box::pin(configure(call)))
                 .accepts(Body::Object(CA_SETTINGS))
                 .returns(Body::Empty),
         ],

@@ -143,7 +143,7 @@ async fn matching(call: &mut Call<'_>) -> Result<Response, Failure> {
 async fn check(call: &mut Call<'_>) -> Result<Response, Failure> {
     let options = call.read_options()?;
     let (source, destination) = ends(call)?;
-    // The answer contains only the decision, not the intention.
+    // The response contains only the decision, not the intention.
     call.permit(Resource::Service, &destination, Level::Read)?;
     let view = call.api.cluster.query(options.consistency).await?;
     let default = call.api.authority.default_action();

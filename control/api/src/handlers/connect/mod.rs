@@ -1,4 +1,4 @@
-//! `/v1/connect/…` and `/v1/discovery-chain/`: the certificate authority, intentions and routing of the mesh.
+//! `/v1/connect/…` and `/v1/discovery-chain/`: the CA, intentions and routing of the mesh.
 
 pub(crate) mod ca;
 pub(crate) mod discovery_chain;

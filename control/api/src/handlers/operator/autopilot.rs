@@ -106,7 +106,7 @@ fn status(row: &callboard_cluster::ServerHealth) -> Text {
     row.member.map_or("none", callboard_cluster::MemberStatus::as_str).into()
 }
 
-/// The time since the last answer of a server; the longest duration if it never answered.
+/// The time since the last response of a server; the longest duration if it never responded.
 fn time_since_contact(row: &callboard_cluster::ServerHealth) -> GoDuration {
     row.last_contact.map_or(GoDuration(i64::MAX), |silence| {
         // Rounded to milliseconds.

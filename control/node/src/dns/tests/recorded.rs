@@ -122,7 +122,7 @@ async fn responses_are_equal_to_recorded_ones() {
         ("example.com.", A, vec!["Refused"]),
     ];
     for (name, record_type, expect) in table {
-        // Negative answers for the alternative domain would name that domain; all of these use the primary one.
+        // Negative responses for the alternative domain would name that domain; all of these use the primary one.
         let mut reply = running.ask(&with_edns(question(name, record_type), 4096)).await;
         assert!(reply.edns.take().is_some(), "{name}");
         let expect: Vec<String> = expect.into_iter().map(str::to_owned).collect();

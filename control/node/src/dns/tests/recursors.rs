@@ -7,7 +7,7 @@ use hickory_proto::rr::rdata::{A, CNAME};
 
 use super::*;
 
-/// How a fake recursor answers.
+/// How a fake recursor responds.
 #[derive(Clone, Copy)]
 enum Behavior {
     /// Resolves only `db.example.com`, through a CNAME.

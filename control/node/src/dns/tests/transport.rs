@@ -31,7 +31,7 @@ async fn datagrams_are_truncated_to_the_size_that_the_client_accepts() {
         assert!(!reply.metadata.truncation);
         let addresses = reply.additionals.iter().filter(|record| record.record_type() == RecordType::A).count();
         assert_eq!(reply.answers.len(), addresses, "each answer has an address record");
-        // An answer takes 44 bytes and its address 16; everything else less than 140.
+        // An answer record takes 44 bytes and its address 16; everything else less than 140.
         let room = (usize::from(size.max(512)) - 140) / 60;
         assert!(reply.answers.len() >= room.min(500), "{} answers for {size}", reply.answers.len());
         assert_eq!(reply.edns.unwrap().max_payload(), size.max(512));
@@ -127,7 +127,7 @@ async fn messages_that_are_not_queries_are_rejected_or_ignored() {
     let transfer = question("consul.", RecordType::AXFR);
     assert_eq!(running.ask_tcp(&transfer).await.metadata.response_code, ResponseCode::NotImp);
 
-    // A response gets no answer; the next query does.
+    // A response gets no response; the next query does.
     let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
     socket.connect(running.udp).await.unwrap();
     let mut reply = good.clone();

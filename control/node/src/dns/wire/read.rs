@@ -2,7 +2,7 @@
 //!
 //! Only the header, the question and the OPT record are interpreted; other records are skipped. An invalid message is
 //! returned with the code for its response. A message that is itself a response, or too short to have an id, gets none:
-//! answering it could make two servers send messages to each other for ever.
+//! responding to it could make two servers send messages to each other for ever.
 
 use callboard_proto::dns::RecordType;
 
@@ -19,9 +19,9 @@ const NAME_BYTES_MAX: usize = 255;
 /// The result of parsing a message.
 #[derive(Debug)]
 pub(in crate::dns) enum Read<'a> {
-    /// A query that can be answered.
+    /// A valid query.
     Request(Request<'a>),
-    /// An invalid or unsupported message, answered with a code only.
+    /// An invalid or unsupported message, whose response has a code only.
     Rejected(Rejected<'a>),
     /// A message that gets no response.
     Ignored,
@@ -57,7 +57,7 @@ pub(in crate::dns) struct Edns<'a> {
     pub(in crate::dns) subnet: Option<&'a [u8]>,
 }
 
-/// A message that is answered with a code only.
+/// A message whose response has a code only.
 #[derive(Debug)]
 pub(in crate::dns) struct Rejected<'a> {
     /// The id, which the response repeats.

@@ -182,9 +182,9 @@ fn compressed_responses_have_the_expected_size() {
     let found = || Found::Instances { rows: rows.clone(), order: Order::Given, ttl: 0 };
     let (short, _) = round_trip("web.service.consul", RecordType::Srv, found(), true);
     let (long, _) = round_trip("web.service.consul", RecordType::Srv, found(), false);
-    // Header 12, question 24; an answer of 2 + 10 + 6 and a target of 26 bytes; its address of 2 + 10 + 4.
+    // Header 12, question 24; an answer record of 2 + 10 + 6 and a target of 26 bytes; its address of 2 + 10 + 4.
     assert_eq!(short, 36 + 10 * (44 + 16));
-    // Uncompressed, the owner of an answer takes 20 bytes instead of 2, that of an address 26.
+    // Uncompressed, the owner of an answer record takes 20 bytes instead of 2, that of an address 26.
     assert_eq!(long, short + 10 * (18 + 24));
 }
 

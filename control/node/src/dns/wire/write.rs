@@ -157,7 +157,7 @@ impl Writer {
         self.word(edns.size);
         self.bytes.extend_from_slice(&[(code.0 >> 4) as u8, 0, u8::from(edns.dnssec_ok) << 7, 0]);
         let Some(subnet) = edns.subnet else { return self.word(0) };
-        // The scope stays 0: the answer does not depend on the subnet.
+        // The scope stays 0: the response does not depend on the subnet.
         self.word(subnet.len() as u16 + 4);
         self.bytes.extend_from_slice(&OPTION_CLIENT_SUBNET);
         self.word(subnet.len() as u16);
