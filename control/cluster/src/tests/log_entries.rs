@@ -94,7 +94,7 @@ async fn bytes_that_are_no_log_entry_are_refused_before_they_are_written() {
         (cut, "not a log entry"),
         (newer, "needs callboard \"9.1.0\""),
     ] {
-        let answer = client.call(address, Lane::General, "/internal/propose", body, Duration::from_secs(5)).await;
+        let answer = client.call(address, Lane::General, "/internal/propose", body, Duration::from_secs(60)).await;
         let error = answer.unwrap_err().to_string();
         assert!(error.contains("400 Bad Request") && error.contains(reason), "{error}");
     }

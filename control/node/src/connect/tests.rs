@@ -33,8 +33,8 @@ fn verified(chain: &str, trusted: &CaRoot) -> Result<(), rustls::Error> {
     verifier.verify_client_cert(&chain[0], &chain[1..], UnixTime::now()).map(|_| ())
 }
 
-/// The same with `openssl verify`; `None` if it is not installed.
-fn openssl(chain: &str, trusted: &CaRoot) -> Option<bool> {
+/// Verifies a server certificate with `openssl verify`, trusting one root.
+fn openssl(chain: &str, trusted: &CaRoot) -> bool {
     let folder = tempfile::tempdir().unwrap();
     let path = |name: &str, text: &str| {
         let path = folder.path().join(name);
@@ -49,8 +49,8 @@ fn openssl(chain: &str, trusted: &CaRoot) -> Option<bool> {
         .arg(&leaf)
         .arg(&leaf)
         .output()
-        .ok()?;
-    Some(output.status.success())
+        .expect("openssl is installed");
+    output.status.success()
 }
 
 fn a_root(kind: KeyKind) -> CaRoot {
@@ -65,8 +65,6 @@ fn a_service_certificate_is_trusted_only_with_its_root() {
         assert_eq!(signed.uri, format!("spiffe://{DOMAIN}.consul/ns/default/dc/dc1/svc/web"));
         assert_eq!(verified(&signed.chain, &own), Ok(()));
         assert!(verified(&signed.chain, &other).is_err());
-        assert_ne!(openssl(&signed.chain, &own), Some(false));
-        assert_ne!(openssl(&signed.chain, &other), Some(true));
         let leaf = certificates(&signed.chain).remove(0);
         let name = ServerName::try_from(format!("web.svc.default.{DOMAIN}.consul")).unwrap();
         let parsed = rustls::server::ParsedCertificate::try_from(&leaf).unwrap();
@@ -86,11 +84,26 @@ fn a_cross_signed_root_is_trusted_with_the_old_one() {
         assert_eq!(certificates(&signed.chain).len(), 2);
         for trusted in [&old, &new] {
             assert_eq!(verified(&signed.chain, trusted), Ok(()));
-            assert_ne!(openssl(&signed.chain, trusted), Some(false));
         }
         // Certificates of the old root stay valid while that root is trusted.
         let before = service(&old, DOMAIN, "dc1", "web", 6, TTL, now()).unwrap();
         assert_eq!(verified(&before.chain, &old), Ok(()));
+    }
+}
+
+#[test]
+#[ignore = "needs openssl"]
+fn openssl_trusts_a_certificate_only_with_its_root_or_a_cross_signing_one() {
+    let old = a_root(KeyKind::P256);
+    for kind in [KeyKind::P256, KeyKind::P384] {
+        let mut new = a_root(kind);
+        let alone = service(&new, DOMAIN, "dc1", "web", 3, TTL, now()).unwrap();
+        assert!(openssl(&alone.chain, &new));
+        assert!(!openssl(&alone.chain, &old));
+        new.cross_signed = vec![cross(&new, &old, 4, YEARS, now()).unwrap().into()];
+        let signed = service(&new, DOMAIN, "dc1", "web", 5, TTL, now()).unwrap();
+        assert!(openssl(&signed.chain, &new));
+        assert!(openssl(&signed.chain, &old));
     }
 }
 
