@@ -29,3 +29,13 @@ pub(crate) fn byte_cache<K: Eq + Hash, V: Clone>(entries_max: usize, bytes_max: 
     let weighter = BySize { min: bytes_max / entries_max };
     Cache::with_options(options, weighter, DefaultHashBuilder::default(), DefaultLifecycle::default())
 }
+
+/// Inserts or replaces a value, and evicts only other entries to make room.
+pub(crate) fn store<K: Clone + Eq + Hash, V: Clone>(cache: &ByteCache<K, V>, key: K, value: V, size: usize) {
+    cache.insert(key.clone(), (value.clone(), size));
+    // A full cache may evict the very entry that grew, but it always makes room for an unknown key.
+    if !cache.contains_key(&key) {
+        cache.remove(&key);
+        cache.insert(key, (value, size));
+    }
+}

@@ -11,7 +11,7 @@ use flate2::write::GzEncoder;
 use http::header::{CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE};
 use http::{HeaderMap, HeaderValue};
 
-use crate::byte_cache::{ByteCache, byte_cache};
+use crate::byte_cache::{ByteCache, byte_cache, store};
 use crate::reply::Response;
 use crate::response_body::ResponseBody;
 
@@ -77,7 +77,7 @@ impl GzipCache {
                 match zipped {
                     Ok(zipped) => {
                         let size = body.len() + zipped.len();
-                        self.bodies.insert(key, ((body, zipped.clone()), size));
+                        store(&self.bodies, key, (body, zipped.clone()), size);
                         zipped
                     }
                     Err(error) => {

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use callboard_proto::acl::rows::SecretHash;
 use http::HeaderMap;
 
-use crate::byte_cache::{ByteCache, byte_cache};
+use crate::byte_cache::{ByteCache, byte_cache, store};
 
 /// The maximum size of all responses, in bytes.
 const BYTES_MAX: usize = 16 << 20;
@@ -41,7 +41,7 @@ impl LastAnswers {
 
     pub(crate) fn put(&self, question: Question, answer: LastAnswer) {
         let size = HEAD + question.1.len() + answer.body.len();
-        self.0.insert(question, (answer, size));
+        store(&self.0, question, answer, size);
     }
 }
 

@@ -12,7 +12,7 @@ use callboard_proto::Index;
 use parking_lot::Mutex;
 use quick_cache::sync::Cache;
 
-use crate::byte_cache::{ByteCache, byte_cache};
+use crate::byte_cache::{ByteCache, byte_cache, store};
 
 /// The maximum number of queries in each cache.
 const QUERIES_MAX: usize = 4096;
@@ -85,7 +85,7 @@ impl ResponseCache {
         *latest = Some((age, body.clone()));
         // A huge response counts as half of the cache, so that it is stored: a copy for each reader would take more memory.
         let size = (question.len() + body.body.len()).min(BYTES_MAX / 2);
-        self.responses.insert(question.to_owned(), (entry.clone(), size));
+        store(&self.responses, question.to_owned(), entry.clone(), size);
         body
     }
 }
