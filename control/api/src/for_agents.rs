@@ -1,11 +1,11 @@
-//! Access control for the port between nodes: what a server checks before it writes or answers for a client agent.
+//! Access control for the port between nodes: what a server checks before it writes or responds for a client agent.
 //!
 //! An agent needs no permission to report on its own node: its address, the results of its checks and its coordinate. For
 //! everything else it needs those of the token that it sends.
 
 use callboard_cluster::acl::{AccessRules, Secret};
 use callboard_cluster::{AccessControl, Agent, AgentResponse};
-use callboard_proto::acl::rows::{ANONYMOUS_SECRET, SecretHash};
+use callboard_proto::acl::rows::ANONYMOUS_SECRET;
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::query::Params;
 use callboard_proto::{CheckId, NodeName};
@@ -24,14 +24,6 @@ use crate::{change_stream, dispatch};
 impl AccessControl for Api {
     fn rules(&self) -> AccessRules {
         self.acl.rules()
-    }
-
-    fn own_token(&self) -> Secret {
-        self.acl.own_token()
-    }
-
-    fn own_tokens(&self) -> Vec<SecretHash> {
-        self.acl.own_tokens()
     }
 
     fn permit(&self, agent: &Agent, commands: &[Command]) -> Result<(), String> {
@@ -87,7 +79,7 @@ impl AccessControl for Api {
 }
 
 impl Api {
-    /// The node of a client agent, if it is a member that is no server.
+    /// The node of a client agent, if it is a member that is not a server.
     fn node_of(&self, agent: &Agent) -> Option<NodeName> {
         let members = self.cluster.members();
         members.get(&agent.name).filter(|member| !member.info.is_server()).map(|member| member.name.clone())

@@ -1,7 +1,7 @@
-//! What a client agent has the leader decide: requests of its own clients, and the access control settings.
+//! Requests that a client agent sends to servers: those of its own clients, and the query for the access control
+//! settings.
 
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -9,8 +9,7 @@ use http::{Request, Response};
 use tokio::time::Instant;
 use tracing::debug;
 
-use crate::access_control::{AccessControl, NameLookup, StreamHandler};
-use crate::acl::{AccessRules, Secret};
+use crate::acl::{AccessRules, Secret, TokenUse};
 use crate::error::Error;
 use crate::handle::Cluster;
 use crate::rpc::{Connection, LOG_INDEX, Lane, RpcError, decode, encode};
@@ -23,23 +22,7 @@ const CONNECT_MAX: Duration = Duration::from_secs(2);
 const RULES_MAX: Duration = Duration::from_secs(2);
 
 impl Cluster {
-    /// Sets access control. Called once, before the node serves requests; later calls have no effect.
-    pub fn set_access_control(&self, access: &Arc<dyn AccessControl>) {
-        let _ = self.shared.access_control.set(Arc::downgrade(access));
-    }
-
-    /// Sets what answers questions about names. Called once, before the node serves requests; later calls have no effect.
-    pub fn set_name_lookup(&self, lookup: NameLookup) {
-        let _ = self.shared.name_lookup.set(lookup);
-    }
-
-    /// Sets what answers the gRPC streams of agents' clients. Called once, before the node serves requests; later calls have
-    /// no effect.
-    pub fn set_stream_handler(&self, handler: StreamHandler) {
-        let _ = self.shared.stream_handler.set(handler);
-    }
-
-    /// Opens a connection to a server, for requests of clients that do not end.
+    /// Opens a connection to a server, for the streaming requests of clients.
     ///
     /// # Errors
     /// [`Error::NoLeader`] if no server can be reached.
@@ -55,10 +38,6 @@ impl Cluster {
         Err(Error::NoLeader)
     }
 
-    pub(crate) fn access_control(&self) -> Option<Arc<dyn AccessControl>> {
-        self.shared.access_control.get()?.upgrade()
-    }
-
     /// Whether this node is a client agent, whose writes the leader checks.
     #[must_use]
     pub fn is_agent(&self) -> bool {
@@ -67,13 +46,13 @@ impl Cluster {
 
     /// The token for a write of this node itself; none on servers, which are trusted.
     pub(crate) fn own_token(&self) -> Option<Secret> {
-        self.access_control().filter(|_| self.is_agent()).map(|access| access.own_token())
+        self.is_agent().then(|| self.shared.tokens.effective(TokenUse::Agent))
     }
 
     /// The leader's access control settings; `None` if it runs release 0.3.0, which does not tell them.
     ///
     /// # Errors
-    /// [`Error::NoLeader`] when no other node leads, or [`Error::Forwarded`] when it does not answer.
+    /// [`Error::NoLeader`] when no other node leads, or [`Error::Forwarded`] when it does not respond.
     pub async fn leader_access_rules(&self) -> Result<Option<AccessRules>, Error> {
         let to = self.forwarder.remote_leader().ok_or(Error::NoLeader)?;
         let client = &self.forwarder.client;
@@ -84,7 +63,7 @@ impl Cluster {
         }
     }
 
-    /// Has the leader answer an HTTP request. When this returns, this node shows the effect.
+    /// Has the leader respond to an HTTP request. When this returns, this node shows the effect.
     ///
     /// # Errors
     /// [`Error::NoLeader`] if the request was not sent; for other errors it may have taken effect.
@@ -96,7 +75,7 @@ impl Cluster {
                 let call = client.request(leader.address, Lane::General, request.clone(), RESPONSE_MAX);
                 match self.forwarder.while_leading(leader, call).await {
                     Ok(mut response) => {
-                        // Without the index, the other node was not ready to answer, and nothing happened.
+                        // Without the index, the other node was not ready to respond, and nothing happened.
                         let index = response.headers_mut().remove(LOG_INDEX);
                         if let Some(index) = index.and_then(|index| index.to_str().ok()?.parse().ok()) {
                             self.forwarder.wait_applied(index).await?;

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
@@ -10,18 +10,16 @@ use callboard_consensus::{Leadership, Peer, Role, Status};
 use callboard_proto::NodeName;
 use callboard_proto::api::query::Consistency;
 use callboard_proto::text::Text;
-use callboard_registry::{Command, Outcome, PIECE_MAX, Piece, Registry, RestoreCommand};
+use callboard_registry::{ADDRESS_COMMANDS, Command, Outcome, PIECE_MAX, Piece, Registry, RestoreCommand};
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 
-use crate::access_control::{AccessControl, NameLookup, StreamHandler};
-use crate::acl::Secret;
+use crate::acl::{Secret, SharedTokens};
 use crate::batch::Proposal;
 use crate::error::Error;
 use crate::gossip::{Gossip, MemberInfo, MemberList, TimedBroadcast};
 use crate::leader_forwarding::{Forwarder, Leader};
-use crate::leader_memory::LeaderMemory;
 use crate::lock_delay::LockDelays;
 use crate::log_entry;
 use crate::membership::bootstrap_promise::BootstrapPromise;
@@ -45,13 +43,10 @@ pub struct Cluster {
     pub(crate) shared: Arc<Shared>,
 }
 
-/// What all clones of the handle share besides the registry.
+/// The state that all clones of the handle share besides the registry.
 pub(crate) struct Shared {
     pub(crate) local: MemberInfo,
-    pub(crate) leader_memory: OnceLock<Weak<dyn LeaderMemory>>,
-    pub(crate) access_control: OnceLock<Weak<dyn AccessControl>>,
-    pub(crate) name_lookup: OnceLock<NameLookup>,
-    pub(crate) stream_handler: OnceLock<StreamHandler>,
+    pub(crate) tokens: SharedTokens,
     pub(crate) bootstrap_promise: BootstrapPromise,
     /// Whether this node is leaving the cluster.
     pub(crate) leaving: AtomicBool,
@@ -74,7 +69,8 @@ pub struct View {
 }
 
 impl Cluster {
-    /// Writes. When this returns, the write is on disk at a quorum, and every later read on this node shows it.
+    /// Writes a command. When this returns, the write is on disk at a quorum, and every later read on this node shows
+    /// it.
     ///
     /// # Errors
     /// See [`Error`] for whether the write took effect.
@@ -90,8 +86,8 @@ impl Cluster {
         self.propose_with(Some(caller).filter(|_| self.is_agent()), command).await
     }
 
-    /// Writes what this node has decided from its memory as leader, such as an expiry. The commands are never forwarded:
-    /// another leader may have promised otherwise since.
+    /// Writes what this node has decided from its memory as leader, such as an expiry. The commands are never
+    /// forwarded: another leader may have renewed the TTL in the meantime.
     pub async fn propose_as_leader(&self, commands: &[Command]) -> Result<(), Error> {
         let Leader::Local(term) = self.forwarder.leader() else { return Err(Error::NoLeader) };
         let entry = log_entry::encode(commands).expect("commands are plain data and always encode");
@@ -99,6 +95,8 @@ impl Cluster {
     }
 
     async fn propose_with(&self, token: Option<Secret>, command: Command) -> Result<Outcome, Error> {
+        let command =
+            if command.may_move_address() && self.keeps_addresses() { command.keeping_addresses() } else { command };
         let (answer, outcome) = oneshot::channel();
         let begun = Instant::now();
         self.proposals.send(Proposal { command, token, answer }).await.map_err(|_| Error::Stopping)?;
@@ -110,6 +108,20 @@ impl Cluster {
             Outcome::Refused(refusal) => Err(Error::Refused(refusal)),
             outcome => Ok(outcome),
         }
+    }
+
+    /// Whether this node may write [`Command::KeepAddresses`]. A client agent, or a server that has not joined yet, does
+    /// not know which nodes receive the log; the leader converts their commands.
+    pub(crate) fn keeps_addresses(&self) -> bool {
+        let has_joined = !self.status.borrow().voters.is_empty();
+        !self.is_agent() && has_joined && self.all_read_now(ADDRESS_COMMANDS)
+    }
+
+    /// Whether every node that receives the log has stated that it reads the commands with this number.
+    pub(crate) fn all_read_now(&self, commands: u32) -> bool {
+        let reads = |peer: &Peer| self.gossip.statement(peer.id).map_or(0, |statement| statement.reads) >= commands;
+        let status = self.status();
+        status.voters.iter().chain(&status.learners).all(reads)
     }
 
     /// How long writes that this node proposed as leader took.
@@ -245,7 +257,7 @@ impl Cluster {
         self.gossip.statement(self.node_id()).map(|statement| statement.cluster).unwrap_or_default()
     }
 
-    /// What this node states about itself to the other members.
+    /// This node's description of itself, as other members see it.
     #[must_use]
     pub fn local_member(&self) -> &MemberInfo {
         &self.shared.local
@@ -266,7 +278,8 @@ impl Cluster {
     /// The leader's address as `host:port`; empty while no leader is known.
     #[must_use]
     pub fn leader_address(&self) -> String {
-        // Answers of a quorum may be late on a busy machine: a leader that lost its quorum has no `leader` in its status.
+        // Responses of a quorum may be late on a busy machine: a leader that lost its quorum has no `leader` in its
+        // status.
         let (known, _) = self.forwarder.last_contact();
         let status = self.status.borrow();
         let leader = status.leader.as_ref().filter(|_| known || status.role == Role::Leader);
@@ -289,12 +302,6 @@ impl Cluster {
     /// The gossip address of this node.
     pub(crate) fn gossip_address(&self) -> SocketAddr {
         self.shared.local.gossip
-    }
-
-    /// Sets the owner of the leader's in-memory state. Called once, before the node serves requests; later calls have no
-    /// effect.
-    pub fn set_leader_memory(&self, memory: &Arc<dyn LeaderMemory>) {
-        let _ = self.shared.leader_memory.set(Arc::downgrade(memory));
     }
 
     /// The user events that gossip receives; `None` after the first call.

@@ -1,11 +1,9 @@
 //! Resolves a token to its permissions.
 //!
-//! Results are cached until the token, a policy or a role changes; changes to other tokens do not matter. When the
-//! cache is full, it is emptied.
+//! Results are cached until the token, a policy or a role changes; changes to other tokens do not matter.
 
-use std::collections::HashMap;
 use std::path::PathBuf;
-use std::sync::{Arc, LazyLock, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use callboard_proto::Index;
@@ -16,18 +14,19 @@ use callboard_proto::acl::templates::{self, Template};
 use callboard_proto::acl::{Authority, Fallback, Grant, InvalidRules, Label, Resource, Rule, RuleSet};
 use callboard_proto::text::Text;
 use callboard_registry::{AclTopic, Registry};
-use parking_lot::{Mutex, RwLock};
+use parking_lot::RwLock;
+use quick_cache::sync::Cache;
 use tracing::error;
 
 use super::access::{Access, Rights};
 use super::cluster_rules::{AccessRules, LeaderRules};
 use super::secret::{same, sha256};
-use super::{AgentTokens, Secret, TokenUse, UnwritableTokens, expiry};
+use super::{AgentTokens, Secret, SharedTokens, TokenUse, UnwritableTokens, expiry};
 use crate::Cluster;
 
-/// The most tokens in the cache.
+/// The maximum number of tokens in the cache.
 const CACHED_MAX: usize = 8192;
-/// The most parsed policies in the cache.
+/// The maximum number of parsed policies in the cache.
 const PARSED_MAX: usize = 4096;
 
 /// Settings of access control.
@@ -35,7 +34,7 @@ const PARSED_MAX: usize = 4096;
 pub struct AclSettings {
     /// Whether access control is on.
     pub enabled: bool,
-    /// What applies where no rule matches.
+    /// The default policy, for requests that no rule matches.
     pub fallback: Fallback,
     /// Whether listing keys needs the permission `key:list`, instead of leaving out unreadable keys.
     pub key_list_policy: bool,
@@ -66,12 +65,12 @@ pub struct UnknownToken;
 pub struct Acl {
     settings: AclSettings,
     leader: RwLock<LeaderRules>,
-    /// Where to see whether the cluster has tokens, until the leader has answered.
-    cluster: OnceLock<Cluster>,
+    /// Shows whether the cluster has tokens, until the leader has responded.
+    cluster: Option<Cluster>,
     anonymous: SecretHash,
-    tokens: RwLock<AgentTokens>,
-    kept: Mutex<HashMap<SecretHash, CachedRights>>,
-    read: Mutex<HashMap<(Text, Index), Arc<RuleSet>>>,
+    tokens: SharedTokens,
+    kept: Cache<SecretHash, CachedRights>,
+    read: Cache<(Text, Index), Arc<RuleSet>>,
 }
 
 /// Cached permissions, and the state in which they are valid.
@@ -103,21 +102,28 @@ impl Acl {
         Ok(Acl {
             settings,
             leader: RwLock::default(),
-            cluster: OnceLock::new(),
+            cluster: None,
             anonymous: sha256(ANONYMOUS_SECRET.as_bytes()),
-            tokens: RwLock::new(tokens),
-            kept: Mutex::default(),
-            read: Mutex::default(),
+            tokens: SharedTokens(Arc::new(RwLock::new(tokens))),
+            kept: Cache::new(CACHED_MAX),
+            read: Cache::new(PARSED_MAX),
         })
     }
 
-    /// Connects access control to the cluster. Until the leader has answered, a registry with the built-in policies counts
-    /// as one that denies by default. Called once, before the node serves requests; later calls have no effect.
-    pub fn attach(&self, cluster: &Cluster) {
+    /// Connects access control to the cluster. Until the leader has responded, a registry with the built-in policies
+    /// counts as one that denies by default.
+    #[must_use]
+    pub fn in_cluster(self, cluster: Cluster) -> Acl {
         if cluster.is_leader() {
             self.set_leader_rules(LeaderRules::Own);
         }
-        let _ = self.cluster.set(cluster.clone());
+        Acl { cluster: Some(cluster), ..self }
+    }
+
+    /// The tokens of this node, for starting the cluster.
+    #[must_use]
+    pub fn tokens(&self) -> SharedTokens {
+        self.tokens.clone()
     }
 
     /// Records the leader's settings.
@@ -138,7 +144,7 @@ impl Acl {
             LeaderRules::Own => own,
             LeaderRules::Are(rules) => own.and(rules),
             LeaderRules::Unknown => {
-                if self.cluster.get().is_some_and(Cluster::is_guarded) {
+                if self.cluster.as_ref().is_some_and(Cluster::is_guarded) {
                     own.and(AccessRules::CLOSED)
                 } else {
                     own
@@ -159,46 +165,41 @@ impl Acl {
         self.rules().enabled
     }
 
-    /// What applies where no rule matches.
+    /// The default policy, for requests that no rule matches.
     #[must_use]
     pub fn fallback(&self) -> Fallback {
         self.rules().fallback()
     }
 
-    /// The token that a caller acts with, for a request that another node answers: its own, this node's default token, or
-    /// the anonymous one.
+    /// The token that a caller acts with, for a request that another node handles: its own, this node's default token,
+    /// or the anonymous one.
     #[must_use]
     pub fn token_of(&self, given: Option<&Secret>) -> Secret {
-        let default = || self.tokens.read().get(TokenUse::Default).cloned();
-        static NONE: LazyLock<Secret> = LazyLock::new(|| Secret::new(ANONYMOUS_SECRET));
-        given.cloned().or_else(default).unwrap_or_else(|| NONE.clone())
+        given.cloned().unwrap_or_else(|| self.tokens.effective(TokenUse::Default))
     }
 
     /// The token of this node's own requests.
     #[must_use]
     pub fn own_token(&self) -> Secret {
-        let own = self.tokens.read().get(TokenUse::Agent).cloned();
-        self.token_of(own.as_ref())
+        self.tokens.effective(TokenUse::Agent)
     }
 
     /// The token of DNS queries.
     #[must_use]
     pub fn dns_token(&self) -> Secret {
-        let own = self.tokens.read().get(TokenUse::Dns).cloned();
-        self.token_of(own.as_ref())
+        self.tokens.effective(TokenUse::Dns)
     }
 
     /// The token for services in configuration files, if one is set.
     #[must_use]
     pub fn definitions_token(&self) -> Option<Text> {
-        self.tokens.read().get(TokenUse::ConfigFileRegistration).map(|token| token.reveal().clone())
+        self.tokens.0.read().get(TokenUse::ConfigFileRegistration).map(|token| token.reveal().clone())
     }
 
     /// The hashes of all tokens of this node.
     #[must_use]
     pub fn own_tokens(&self) -> Vec<SecretHash> {
-        let own = TokenUse::ALL.into_iter().filter_map(|token_use| self.hash_for(token_use));
-        own.chain([self.anonymous]).collect()
+        self.tokens.hashes()
     }
 
     /// Whether a request without a token may do more than the anonymous token allows: access control is off, allows by
@@ -208,7 +209,7 @@ impl Acl {
         self.fallback() == Fallback::Allow || self.hash_for(TokenUse::Default).is_some()
     }
 
-    /// What it depends on.
+    /// The settings of this node.
     #[must_use]
     pub fn settings(&self) -> &AclSettings {
         &self.settings
@@ -219,7 +220,7 @@ impl Acl {
     /// # Errors
     /// If it cannot be stored. It is in use all the same until the process stops.
     pub fn set_token(&self, token_use: TokenUse, token: &str) -> Result<(), UnwritableTokens> {
-        let mut tokens = self.tokens.write();
+        let mut tokens = self.tokens.0.write();
         tokens.set(token_use, token);
         match &self.settings.tokens_file {
             Some(path) => tokens.write(path),
@@ -245,14 +246,14 @@ impl Acl {
         self.access(registry, Some(token)).unwrap_or_else(|UnknownToken| self.no_access())
     }
 
-    /// Whether this node has a token in its copy of the registry. Cheaper than [`Self::access`], and not counted as one.
+    /// Whether this node has a token in its copy of the registry. Cheaper than [`Self::access`].
     #[must_use]
     pub fn knows(&self, registry: &Registry, token: &Secret) -> bool {
         let hash = token.hash();
         registry.acl_token_of(&hash).is_some() || self.recovers(&hash) || same(&hash, &self.anonymous)
     }
 
-    /// Whether it is the token with which the operator of this node may act without a leader.
+    /// Whether the hash belongs to the recovery token, with which an operator may act without a leader.
     fn recovers(&self, hash: &SecretHash) -> bool {
         self.hash_for(TokenUse::AgentRecovery).is_some_and(|recovery| same(&recovery, hash))
     }
@@ -303,10 +304,10 @@ impl Acl {
     }
 
     fn hash_for(&self, token_use: TokenUse) -> Option<SecretHash> {
-        self.tokens.read().get(token_use).map(Secret::hash)
+        self.tokens.0.read().get(token_use).map(Secret::hash)
     }
 
-    /// The token for a use, or its replacement.
+    /// The hash of the token for a use; if none is set, of the default token or the anonymous token.
     fn token_or_default(&self, token_use: TokenUse) -> SecretHash {
         let hash = self.hash_for(token_use).or_else(|| self.hash_for(TokenUse::Default));
         hash.unwrap_or(self.anonymous)
@@ -336,7 +337,7 @@ impl Acl {
         if token.is_none() && !recovers && !same(&hash, &self.anonymous) {
             return Err(UnknownToken);
         }
-        let fits = |kept: &&CachedRights| {
+        let fits = |kept: &CachedRights| {
             kept.stamp == stamp
                 && match (&kept.token, token) {
                     (None, None) => true,
@@ -344,7 +345,7 @@ impl Acl {
                     _ => false,
                 }
         };
-        let kept = self.kept.lock().get(&hash).filter(fits).map(|kept| kept.rights.clone());
+        let kept = self.kept.get(&hash).filter(fits).map(|kept| kept.rights);
         let rights = match kept {
             Some(rights) => rights,
             None => {
@@ -353,11 +354,7 @@ impl Acl {
                     None if recovers => self.recovery(),
                     None => self.rights(ANONYMOUS.into(), Authority::of([], rules.fallback()), None),
                 });
-                let mut kept = self.kept.lock();
-                if kept.len() >= CACHED_MAX {
-                    kept.clear();
-                }
-                kept.insert(hash, CachedRights { stamp, token: token.cloned(), rights: rights.clone() });
+                self.kept.insert(hash, CachedRights { stamp, token: token.cloned(), rights: rights.clone() });
                 rights
             }
         };
@@ -415,16 +412,7 @@ impl Acl {
             _ => {}
         }
         let place = (policy.hash.clone(), policy.modified);
-        if let Some(rules) = self.read.lock().get(&place) {
-            return Ok(rules.clone());
-        }
-        let rules = Arc::new(RuleSet::read(&policy.rules)?);
-        let mut read = self.read.lock();
-        if read.len() >= PARSED_MAX {
-            read.clear();
-        }
-        read.insert(place, rules.clone());
-        Ok(rules)
+        self.read.get_or_insert_with(&place, || RuleSet::read(&policy.rules).map(Arc::new))
     }
 
     /// The permissions of the recovery token, for operators when no other token works.

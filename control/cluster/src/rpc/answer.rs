@@ -1,4 +1,4 @@
-//! Answers the internal requests of other control nodes, as far as the caller's role allows.
+//! Responds to the internal requests of other control nodes, as far as the caller's role allows.
 //!
 //! Bodies, their pauses and their times are bounded. A malformed message gets an error response; no input stops the node.
 
@@ -6,11 +6,13 @@ use std::time::Duration;
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use callboard_consensus::{Raft, Rpc};
+use callboard_registry::Command;
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt as _, Either, Full, LengthLimitError, Limited};
 use hyper::body::Incoming;
 
 use super::caller::{Caller, Role};
+use super::handlers::{NOT_SERVED, RpcHandlers};
 use super::refusals::Refusals;
 use super::wire::{
     AGENT, CommittedWrite, LOG_INDEX, LeaderRequest, LeaderResponse, NO_QUORUM, PARTIES, Parties, ReadGuarantee,
@@ -43,21 +45,22 @@ const XDS: &str = "/envoy.service.discovery.v3.";
 /// A response: whole, or a stream.
 pub(super) type Body = Either<Full<Bytes>, tonic::body::Body>;
 
-/// Answers a request. A refusal is logged.
+/// Responds to a request. A refusal is logged.
 pub(super) async fn handle(
     cluster: &Cluster,
+    handlers: &RpcHandlers,
     caller: &Caller,
     refusals: &Refusals,
     request: Request<Incoming>,
 ) -> Response<Body> {
     let path = request.uri().path().to_owned();
     if path.starts_with(HTTP) {
-        return answer_http(cluster, caller, request).await.map(Either::Left);
+        return answer_http(cluster, handlers, caller, request).await.map(Either::Left);
     }
-    if let Some(streams) = cluster.shared.stream_handler.get().filter(|_| path.starts_with(XDS)) {
+    if let Some(streams) = handlers.streams.as_ref().filter(|_| path.starts_with(XDS)) {
         return streams(request).await.map(Either::Right);
     }
-    let (status, body) = match answer(cluster, caller, request).await {
+    let (status, body) = match answer(cluster, handlers, caller, request).await {
         Ok(body) => (StatusCode::OK, body),
         Err((status, text)) => {
             if status.is_client_error() {
@@ -71,15 +74,20 @@ pub(super) async fn handle(
     response
 }
 
-/// Answers a request that a client sent to an agent, by the rules for HTTP requests.
-async fn answer_http(cluster: &Cluster, caller: &Caller, request: Request<Incoming>) -> Response<Full<Bytes>> {
-    let Some(access) = cluster.access_control() else {
-        let mut response = Response::new(Full::from("this node is starting"));
+/// Responds to a request that a client sent to an agent, by the rules for HTTP requests.
+async fn answer_http(
+    cluster: &Cluster,
+    handlers: &RpcHandlers,
+    caller: &Caller,
+    request: Request<Incoming>,
+) -> Response<Full<Bytes>> {
+    let Some(access) = &handlers.access_control else {
+        let mut response = Response::new(Full::from(NOT_SERVED));
         *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
         return response;
     };
     let agent = agent_of(caller, request.headers()).unwrap_or_default();
-    // What the agent has shown its clients.
+    // The log index that the agent has already shown to its clients.
     let shown = request.headers().get(LOG_INDEX).and_then(|index| index.to_str().ok()?.parse().ok());
     if !cluster.forwarder.catches_up(shown.unwrap_or(0)).await {
         let mut response = Response::new(Full::from("this server is behind"));
@@ -102,7 +110,7 @@ fn agent_of(caller: &Caller, headers: &HeaderMap) -> Option<Agent> {
     is_agent.then(|| Agent { name: name.unwrap_or_default(), token: text(TOKEN).map(|token| Secret::new(&token)) })
 }
 
-async fn answer(cluster: &Cluster, caller: &Caller, request: Request<Incoming>) -> Answer {
+async fn answer(cluster: &Cluster, handlers: &RpcHandlers, caller: &Caller, request: Request<Incoming>) -> Answer {
     if request.method() != Method::POST {
         return Err((StatusCode::METHOD_NOT_ALLOWED, "the method must be POST".to_owned()));
     }
@@ -133,10 +141,10 @@ async fn answer(cluster: &Cluster, caller: &Caller, request: Request<Incoming>) 
     }
     if let Some(term) = path.strip_prefix("/internal/write/") {
         let term = term.parse().map_err(|_| malformed(format!("the term {term:?} is not a number")))?;
-        return write(cluster, agent, body, Some(term)).await;
+        return write(cluster, handlers, agent, body, Some(term)).await;
     }
     match path {
-        "/internal/propose" => write(cluster, agent, body, None).await,
+        "/internal/propose" => write(cluster, handlers, agent, body, None).await,
         "/internal/barrier" => {
             let guarantee = decode::<ReadGuarantee>(&body).map_err(malformed)?;
             Ok(encode(
@@ -153,10 +161,10 @@ async fn answer(cluster: &Cluster, caller: &Caller, request: Request<Incoming>) 
             if caller.role == Role::Agent && !cluster.is_for_agents(&request) {
                 return Err(servers_only("this request"));
             }
-            if let Some(Err(error)) = agent.map(|agent| cluster.permit_request(&agent, &request)) {
+            if let Some(Err(error)) = agent.map(|agent| handlers.permit_request(&agent, &request)) {
                 return Ok(encode(&Err::<LeaderResponse, _>(error)));
             }
-            Ok(encode(&cluster.execute(request).await))
+            Ok(encode(&cluster.execute(handlers.memory(), request).await))
         }
         "/internal/begin" => {
             let voters = decode(&body).map_err(malformed)?;
@@ -174,15 +182,13 @@ async fn answer(cluster: &Cluster, caller: &Caller, request: Request<Incoming>) 
             Ok(encode(&observer::answer(cluster, &member.name, request).await))
         }
         "/internal/lookup" => {
-            let starting = || (StatusCode::SERVICE_UNAVAILABLE, "this node is starting".to_owned());
-            let look_up = cluster.shared.name_lookup.get().ok_or_else(starting)?;
+            let look_up = handlers.name_lookup.as_ref().ok_or_else(not_served)?;
             let question: Vec<u8> = decode(&body).map_err(malformed)?;
             look_up(cluster.registry(), &agent.unwrap_or_default(), &question).map_err(malformed)
         }
         "/internal/access" => {
             decode::<()>(&body).map_err(malformed)?;
-            let starting = || (StatusCode::SERVICE_UNAVAILABLE, "this node is starting".to_owned());
-            Ok(encode(&cluster.access_control().ok_or_else(starting)?.rules()))
+            Ok(encode(&handlers.access_control.as_ref().ok_or_else(not_served)?.rules()))
         }
         "/internal/gossip" => {
             decode::<()>(&body).map_err(malformed)?;
@@ -212,20 +218,36 @@ fn check_parties(cluster: &Cluster, headers: &HeaderMap) -> Result<(), (StatusCo
     if is_member { Ok(()) } else { Err((StatusCode::CONFLICT, reason())) }
 }
 
+fn not_served() -> (StatusCode, String) {
+    (StatusCode::SERVICE_UNAVAILABLE, NOT_SERVED.to_owned())
+}
+
 fn malformed(reason: String) -> (StatusCode, String) {
     (StatusCode::BAD_REQUEST, reason)
 }
 
 /// Writes a log entry, if this node leads, and in the given term if there is one.
-async fn write(cluster: &Cluster, agent: Option<Agent>, entry: Bytes, term: Option<u64>) -> Answer {
+async fn write(
+    cluster: &Cluster,
+    handlers: &RpcHandlers,
+    agent: Option<Agent>,
+    entry: Bytes,
+    term: Option<u64>,
+) -> Answer {
     // Bytes that this node cannot apply would have no effect, or would stop it.
-    let batch = log_entry::decode(&entry).map_err(|error| malformed(error.to_string()))?;
-    if let Some(Err(error)) = agent.map(|agent| cluster.permit(&agent, &batch)) {
+    let (batch, suffix) = log_entry::decode_with_suffix(&entry).map_err(|error| malformed(error.to_string()))?;
+    if let Some(Err(error)) = agent.map(|agent| handlers.permit(&agent, &batch)) {
         return Ok(encode(&Err::<CommittedWrite, _>(error)));
     }
+    let entry = if batch.iter().any(Command::may_move_address) && cluster.keeps_addresses() {
+        let batch: Vec<Command> = batch.into_iter().map(Command::keeping_addresses).collect();
+        [&log_entry::encode(&batch).expect("commands are plain data and always encode"), suffix].concat()
+    } else {
+        entry.to_vec()
+    };
     let written = match cluster.forwarder.leader() {
         Leader::Local(now) if term.is_none_or(|term| term == now) => {
-            cluster.forwarder.propose(entry.to_vec(), now).await.map_err(|error| RequestError::from(&error))
+            cluster.forwarder.propose(entry, now).await.map_err(|error| RequestError::from(&error))
         }
         _ => Err(RequestError::Retry("this node is not the leader".to_owned())),
     };

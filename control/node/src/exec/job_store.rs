@@ -132,7 +132,7 @@ impl JobStore {
         Ok(Job::read(&entry.value)?)
     }
 
-    /// The same on a client agent without a copy of the registry.
+    /// Reads the job from a server, on a client agent without a copy of the registry.
     async fn job_at_server(&self) -> Result<Job, JobStoreError> {
         let (cluster, acl) = (&self.cluster, &self.acl);
         if !server_rows::session(cluster, acl, &self.session, 0).await?.0 {
@@ -245,7 +245,7 @@ mod tests {
     async fn stopping_does_not_wait_for_a_leader() {
         // There is no leader, and there will be none.
         let options = ClusterOptions { bootstrap: BootstrapMode::Expect(3), ..ClusterOptions::alone().await };
-        let cluster = Cluster::start(options).await.unwrap();
+        let (cluster, _rpc) = Cluster::start(options).await.unwrap();
         let (acl, stop) = (Arc::new(Acl::new(AclSettings::default()).unwrap()), CancellationToken::new());
         let call = JobCall { prefix: "p".to_owned(), session: "s".to_owned(), ..JobCall::default() };
         let store = JobStore::new(cluster.clone(), acl, NodeName::parse("n1").unwrap(), call, stop.clone());

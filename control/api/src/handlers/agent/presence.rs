@@ -34,7 +34,8 @@ pub(super) const PRESENCE: &[Parameter] = &[parameter(
 )];
 const PARAMETER: &str = "presence";
 const HEADER: HeaderName = HeaderName::from_static("x-callboard-presence");
-/// How long the leader may take to hear of a loss. Later, the process may not have reached it either.
+/// How long reporting a lost presence to the leader may take. After a longer outage, the process may have been unable
+/// to reach the leader too.
 const REPORT_MAX: Duration = Duration::from_secs(1);
 
 /// The presence that a heartbeat names.
@@ -73,9 +74,9 @@ impl Drop for Presence {
         if self.api.stop.is_cancelled() {
             return;
         }
-        let (cluster, id) = (self.api.cluster.clone(), self.id);
+        let (api, id) = (self.api.clone(), self.id);
         tokio::spawn(async move {
-            let error = match tokio::time::timeout(REPORT_MAX, cluster.presence_lost(id)).await {
+            let error = match tokio::time::timeout(REPORT_MAX, api.cluster.presence_lost(&api.checks, id)).await {
                 Ok(Ok(())) => return,
                 Ok(Err(error)) => error.to_string(),
                 Err(elapsed) => elapsed.to_string(),
