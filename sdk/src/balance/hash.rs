@@ -34,7 +34,7 @@ pub(crate) fn xx64_seeded(bytes: &[u8], seed: u64) -> u64 {
 /// Hashes a key as nginx's ketama does: CRC-32 in the low half.
 #[must_use]
 pub fn crc32(bytes: &[u8]) -> u32 {
-    !update(!0, bytes)
+    crc32fast::hash(bytes)
 }
 
 /// Scrambles 64 bits; a bijection.
@@ -105,51 +105,6 @@ const fn log2_table() -> [u64; (1 << LOG2_TABLE_BITS) + 1] {
     table
 }
 
-const TABLES: [[u32; 256]; 4] = tables();
-
-/// Table 0 advances by one byte; table k by a byte with k zero bytes after it, so that four
-/// independent look-ups advance by four bytes at once ("slicing by 4", Kounavis and Berry 2005).
-const fn tables() -> [[u32; 256]; 4] {
-    let mut tables = [[0u32; 256]; 4];
-    let mut byte = 0;
-    while byte < 256 {
-        let mut crc = byte as u32;
-        let mut bit = 0;
-        while bit < 8 {
-            crc = (crc >> 1) ^ (0xEDB8_8320 & (crc & 1).wrapping_neg());
-            bit += 1;
-        }
-        tables[0][byte] = crc;
-        byte += 1;
-    }
-    let mut table = 1;
-    while table < 4 {
-        let mut byte = 0;
-        while byte < 256 {
-            let before = tables[table - 1][byte];
-            tables[table][byte] = (before >> 8) ^ tables[0][(before & 0xFF) as usize];
-            byte += 1;
-        }
-        table += 1;
-    }
-    tables
-}
-
-/// Advances a raw CRC state (not inverted) over bytes.
-pub(crate) fn update(mut state: u32, bytes: &[u8]) -> u32 {
-    for byte in bytes {
-        state = (state >> 8) ^ TABLES[0][((state ^ u32::from(*byte)) & 0xFF) as usize];
-    }
-    state
-}
-
-/// Advances a raw CRC state over the four bytes of `word`, lowest first.
-#[inline]
-pub(crate) fn update_word(state: u32, word: u32) -> u32 {
-    let [a, b, c, d] = (state ^ word).to_le_bytes().map(usize::from);
-    TABLES[3][a] ^ TABLES[2][b] ^ TABLES[1][c] ^ TABLES[0][d]
-}
-
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
@@ -179,11 +134,6 @@ mod tests {
             let got = log2(x) as f64 / 2f64.powi(LOG2_BITS as i32);
             prop_assert!((got - (x as f64).log2()).abs() < 3.0e-6);
             prop_assert!(log2(x.saturating_add(step)) >= log2(x));
-        }
-
-        #[test]
-        fn four_bytes_at_once_equal_four_in_a_row(state: u32, word: u32) {
-            prop_assert_eq!(update_word(state, word), update(state, &word.to_le_bytes()));
         }
     }
 }

@@ -6,7 +6,6 @@
 //! that is first by id, then node, comes first.
 
 use super::super::endpoint_set::EndpointSet;
-use super::super::hash;
 use super::parallel;
 use super::ring::{POINTS_MAX, Ring};
 
@@ -22,11 +21,13 @@ pub(super) fn ketama(set: &EndpointSet, per_unit: u32) -> Option<Ring> {
     let owners =
         owners.map(|(rank, (_, weight, member))| ((rank, member.endpoint()), points(weight) as usize)).collect();
     let words = parallel::points(owners, |(rank, endpoint), words: &mut [u64]| {
-        let name = hash::update(hash::update(!0, endpoint.host().as_bytes()), &[0]);
-        let name = hash::update(name, endpoint.port().to_string().as_bytes());
-        let mut point = 0;
+        let mut name = crc32fast::Hasher::new();
+        name.update(format!("{}\0{}", endpoint.host(), endpoint.port()).as_bytes());
+        let mut point = 0u32;
         for word in words {
-            point = !hash::update_word(name, point);
+            let mut crc = name.clone();
+            crc.update(&point.to_le_bytes());
+            point = crc.finalize();
             *word = u64::from(point) << 32 | rank;
         }
     });
