@@ -107,7 +107,10 @@ impl ProcessMonitor {
 #[cfg(target_os = "linux")]
 mod linux {
     use std::collections::HashSet;
-    use std::fs;
+
+    use procfs::ProcError;
+    use procfs::net::TcpState;
+    use procfs::process::{FDTarget, Process};
 
     use super::ProcessError;
     use super::Reading;
@@ -117,12 +120,14 @@ mod linux {
     /// # Errors
     /// When it has ended, or its files cannot be read or parsed.
     pub fn read(pid: u32) -> Result<Reading, ProcessError> {
-        let wrong = |reason: String| ProcessError::Read { pid, reason };
-        let file = |name: &str| fs::read_to_string(format!("/proc/{pid}/{name}")).map_err(|e| wrong(e.to_string()));
-        let memory = resident(&file("status")?).ok_or_else(|| wrong("no resident memory".into()))?;
-        let (ticks, started) = times(&file("stat")?).ok_or_else(|| wrong("no CPU times".into()))?;
-        let per_second = rustix::param::clock_ticks_per_second().max(1);
-        Ok(Reading { memory, cpu_seconds: ticks as f64 / per_second as f64, started })
+        let failed = |error: ProcError| ProcessError::Read { pid, reason: error.to_string() };
+        let process = Process::new(pid.cast_signed()).map_err(failed)?;
+        let (stat, pages) = (process.stat().map_err(failed)?, process.statm().map_err(failed)?);
+        Ok(Reading {
+            memory: pages.resident as f64 * procfs::page_size() as f64,
+            cpu_seconds: (stat.utime + stat.stime) as f64 / procfs::ticks_per_second() as f64,
+            started: stat.starttime,
+        })
     }
 
     /// Finds the process that listens on a TCP port; the lowest PID when several share it.
@@ -130,58 +135,25 @@ mod linux {
     /// # Errors
     /// When no process listens, or its owner's files cannot be read.
     pub fn listener(port: u16) -> Result<u32, ProcessError> {
-        let sockets: HashSet<u64> = ["/proc/net/tcp", "/proc/net/tcp6"]
-            .iter()
-            .filter_map(|path| fs::read_to_string(path).ok())
-            .flat_map(|table| table.lines().filter_map(|row| listening(row, port)).collect::<Vec<u64>>())
-            .collect();
+        // A kernel without IPv6 has only the first table.
+        let tables = [procfs::net::tcp(), procfs::net::tcp6()];
+        let rows = tables.into_iter().flatten().flatten();
+        let listening = rows.filter(|row| row.state == TcpState::Listen && row.local_address.port() == port);
+        let sockets: HashSet<u64> = listening.map(|row| row.inode).collect();
         let not_found = ProcessError::NobodyListens(port);
         if sockets.is_empty() {
             return Err(not_found);
         }
-        let processes = fs::read_dir("/proc").map_err(|_| ProcessError::NotSupported)?;
-        let pids = processes.flatten().filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok());
-        pids.filter(|&pid| holds(pid, &sockets)).min().ok_or(not_found)
+        let processes = procfs::process::all_processes().map_err(|_| ProcessError::NotSupported)?;
+        let holders = processes.flatten().filter(|process| holds(process, &sockets));
+        holders.map(|process| process.pid.cast_unsigned()).min().ok_or(not_found)
     }
 
     /// Returns whether a process has one of these sockets open. Processes of other users cannot be read and count as
     /// not having it.
-    fn holds(pid: u32, sockets: &HashSet<u64>) -> bool {
-        let Ok(files) = fs::read_dir(format!("/proc/{pid}/fd")) else { return false };
-        files.flatten().filter_map(|file| fs::read_link(file.path()).ok()).any(|link| {
-            let inode = link.to_str().and_then(|link| link.strip_prefix("socket:[")?.strip_suffix(']')?.parse().ok());
-            inode.is_some_and(|inode: u64| sockets.contains(&inode))
-        })
-    }
-
-    /// Returns the inode of a row of `/proc/net/tcp{,6}` (proc_net_tcp in the kernel's documentation) that listens on
-    /// the port: `sl local_address rem_address st tx:rx tr:when retrnsmt uid timeout inode`.
-    pub(super) fn listening(row: &str, port: u16) -> Option<u64> {
-        const LISTEN: &str = "0A";
-        let mut fields = row.split_ascii_whitespace();
-        let local = fields.nth(1)?.rsplit_once(':')?.1;
-        let state = fields.nth(1)?;
-        let inode = fields.nth(5)?;
-        let here = u16::from_str_radix(local, 16).ok()? == port && state == LISTEN;
-        if here { inode.parse().ok() } else { None }
-    }
-
-    /// Returns `VmRSS` of `/proc/<pid>/status` in bytes; zero for a kernel thread or a zombie, which have none.
-    pub(super) fn resident(status: &str) -> Option<f64> {
-        status.contains("State:").then_some(())?;
-        let Some(row) = status.lines().find_map(|row| row.strip_prefix("VmRSS:")) else { return Some(0.0) };
-        let kibibytes: f64 = row.trim().strip_suffix("kB")?.trim().parse().ok()?;
-        Some(kibibytes * 1024.0)
-    }
-
-    /// Returns user plus system time and the start time in ticks: fields 14, 15 and 22 of `/proc/<pid>/stat`
-    /// (proc_pid_stat(5)). The command, field 2, may contain spaces and parentheses.
-    pub(super) fn times(stat: &str) -> Option<(u64, u64)> {
-        let mut fields = stat.rsplit_once(')')?.1.split_ascii_whitespace();
-        let user: u64 = fields.nth(11)?.parse().ok()?;
-        let system: u64 = fields.next()?.parse().ok()?;
-        let started = fields.nth(6)?.parse().ok()?;
-        Some((user.checked_add(system)?, started))
+    fn holds(process: &Process, sockets: &HashSet<u64>) -> bool {
+        let Ok(files) = process.fd() else { return false };
+        files.flatten().any(|file| matches!(file.target, FDTarget::Socket(inode) if sockets.contains(&inode)))
     }
 }
 
@@ -213,26 +185,7 @@ mod tests {
     use std::process;
     use std::time::Duration;
 
-    use proptest::prelude::*;
-
-    use super::linux::listening;
-    use super::linux::resident;
-    use super::linux::times;
     use super::*;
-
-    #[test]
-    fn files_of_proc_are_parsed() {
-        let row =
-            "   1: 0100007F:1F90 00000000:0000 0A 00000000:00000000 00:00000000 00000000  1000        0 34567 1 0";
-        assert_eq!(listening(row, 8080), Some(34567));
-        assert_eq!(listening(row, 8081), None);
-        assert_eq!(listening(&row.replace(" 0A ", " 01 "), 8080), None, "a connection is not a listener");
-        assert_eq!(listening("  sl  local_address rem_address   st tx_queue", 8080), None);
-        assert_eq!(resident("Name:\tx\nState:\tR\nVmRSS:\t    1024 kB\n"), Some(1_048_576.0));
-        assert_eq!(resident("Name:\tx\nState:\tZ\n"), Some(0.0));
-        let stat = "7 (a) b) (c) S 1 7 7 0 -1 4194560 1 0 0 0 250 50 0 0 20 0 1 0 4242 1 2 3";
-        assert_eq!(times(stat), Some((300, 4242)));
-    }
 
     #[test]
     fn this_process_is_found_by_its_port_and_read() {
@@ -247,16 +200,12 @@ mod tests {
         let second = monitor.read(start + Duration::from_secs(1000)).unwrap();
         assert!(second.cpu.is_some_and(|cores| (0.0..1.0).contains(&cores)));
 
-        drop(listener);
+        // Bound but not listening, so that no other test can take the port.
+        let bound = tokio::net::TcpSocket::new_v4().unwrap();
+        bound.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+        let port = bound.local_addr().unwrap().port();
         assert!(matches!(super::listener(port), Err(ProcessError::NobodyListens(_))));
         assert!(matches!(ProcessMonitor::new(None, None).read(start), Err(ProcessError::Unnamed)));
         assert!(matches!(ProcessMonitor::new(Some(u32::MAX), None).read(start), Err(ProcessError::Read { .. })));
-    }
-
-    proptest! {
-        #[test]
-        fn malformed_files_do_not_panic(text in "[ ():a-z0-9A-F\n]{0,200}") {
-            let _ = (listening(&text, 80), resident(&text), times(&text));
-        }
     }
 }

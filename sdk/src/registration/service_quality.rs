@@ -134,7 +134,7 @@ pub(super) fn figures(reported: Option<Figures>, measured: Option<Quality>, memo
 
 /// Returns the resident memory of this process in bytes, on systems with `/proc`.
 pub(super) fn resident() -> Option<u64> {
-    // In KiB. `statm` would give pages of unknown size.
+    // Every client compiles this function, and `procfs` would add six packages for one number. The value is in KiB.
     let status = std::fs::read_to_string("/proc/self/status").ok()?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
     line.split_whitespace().next()?.parse::<u64>().ok()?.checked_mul(1024)
