@@ -54,8 +54,7 @@ impl ShapeFlag {
         if self.shape != Shape::Yaml {
             return print_json(value);
         }
-        let value = serde_json::to_value(value);
-        print_line(yaml(&value.map_err(|error| Failure::caused_by(Kind::Failed, "writing YAML", &error))?))
+        print_line(yaml(value)?)
     }
 }
 

@@ -1,61 +1,18 @@
-//! Writes JSON values as YAML 1.2, for `-o yaml`. Pure.
-//!
-//! Texts that YAML could take for something else are written as JSON strings, which are valid there.
+//! Formats values as YAML, for `-o yaml`. Strings stay strings for readers of YAML 1.1 and 1.2.
 
-use serde_json::Value;
+use serde::Serialize;
 
-/// The value as a YAML document.
-pub(crate) fn yaml(value: &Value) -> String {
-    let mut out = String::new();
-    write(&mut out, value, 0);
-    out.truncate(out.trim_end().len());
-    out
-}
+use crate::error::{Failure, Kind};
 
-/// Writes a value whose first line is already indented.
-fn write(out: &mut String, value: &Value, indent: usize) {
-    match value {
-        Value::Object(fields) if !fields.is_empty() => {
-            for (place, (name, value)) in fields.iter().enumerate() {
-                out.push_str(&" ".repeat(if place == 0 { 0 } else { indent }));
-                out.push_str(&format!("{}:", text(name)));
-                if is_nested(value) {
-                    out.push_str(&format!("\n{}", " ".repeat(indent + 2)));
-                    write(out, value, indent + 2);
-                } else {
-                    out.push(' ');
-                    write(out, value, indent);
-                }
-            }
-        }
-        Value::Array(items) if !items.is_empty() => {
-            for (place, item) in items.iter().enumerate() {
-                out.push_str(&" ".repeat(if place == 0 { 0 } else { indent }));
-                out.push_str("- ");
-                write(out, item, indent + 2);
-            }
-        }
-        Value::String(value) => out.push_str(&format!("{}\n", text(value))),
-        // Numbers, booleans, null, and empty lists and objects are written as in JSON.
-        other => out.push_str(&format!("{other}\n")),
-    }
-}
-
-fn is_nested(value: &Value) -> bool {
-    match value {
-        Value::Object(fields) => !fields.is_empty(),
-        Value::Array(items) => !items.is_empty(),
-        _ => false,
-    }
-}
-
-/// A text without quotes if no reader of YAML, also of version 1.1, takes it for something else.
-fn text(text: &str) -> String {
-    const RESERVED: [&str; 9] = ["true", "false", "null", "yes", "no", "on", "off", "y", "n"];
-    let is_plain = text.starts_with(|first: char| first.is_ascii_alphabetic() || first == '_' || first == '/')
-        && text.chars().all(|letter| letter.is_ascii_alphanumeric() || matches!(letter, '_' | '-' | '.' | '/'))
-        && !RESERVED.contains(&text.to_ascii_lowercase().as_str());
-    if is_plain { text.to_owned() } else { Value::from(text).to_string() }
+/// Returns the value as a YAML document with sorted keys and no final newline.
+pub(crate) fn yaml(value: &impl Serialize) -> Result<String, Failure> {
+    let value =
+        serde_json::to_value(value).map_err(|error| Failure::caused_by(Kind::Failed, "writing YAML", &error))?;
+    // Without block scalars, every value is on the line of its key, where `grep` finds it.
+    let options = serde_saphyr::ser_options! { prefer_block_scalars: false, compact_list_indent: false };
+    let text = serde_saphyr::to_string_with_options(&value, options)
+        .map_err(|error| Failure::caused_by(Kind::Failed, "writing YAML", &error))?;
+    Ok(text.trim_end_matches('\n').to_owned())
 }
 
 #[cfg(test)]
@@ -81,12 +38,30 @@ mod tests {
     "k:1": "x\ny"
   Name: "1.0"
   Tags:
-    - "a b"
+    - a b
     - "no"
     - ""
 - - a
   - - b"#;
-        assert_eq!(yaml(&value), expect);
-        assert_eq!((yaml(&json!("a")), yaml(&json!([]))), ("a".to_owned(), "[]".to_owned()));
+        assert_eq!(yaml(&value).unwrap(), expect);
+        assert_eq!(yaml(&json!("a")).unwrap(), "a");
+        assert_eq!(yaml(&json!([])).unwrap(), "[]");
+    }
+
+    #[test]
+    fn ambiguous_strings_are_quoted_as_keys_and_values() {
+        let words = ["no", "Y", "off", "null", "~", "<<", "=", "2001-01-01", "2001-01-01T10:00:00Z"];
+        let numbers = ["1e3", "0755", "0o17", "0x1f", "1_000", "12:30", ".inf", "127.0.0.1"];
+        let syntax = ["a\nb\n", " a", "a ", "a: b", "a #b", "*a", "---"];
+        for text in words.into_iter().chain(numbers).chain(syntax) {
+            assert_eq!(yaml(&json!({text: text})).unwrap(), format!("{text:?}: {text:?}"));
+        }
+    }
+
+    #[test]
+    fn control_characters_are_escaped() {
+        for text in ["a\u{1b}[2J", "a\u{9b}2J", "a\rb"] {
+            assert!(!yaml(&json!({text: text})).unwrap().contains(char::is_control), "{text:?}");
+        }
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! This is HCL 1, which Consul uses (`hashicorp/hcl`, README, "Syntax"), not the HCL 2 of other tools: a block or
 //! setting need not end with its line, and lists may contain objects with blocks. Nothing is evaluated: `${…}` is plain
-//! text.
+//! text. The parser is our own because `hcl-rs` and `hcl-edit` implement HCL 2, and reject files that Consul accepts.
 //!
 //! `lexer` splits the text into tokens, `reader` builds the value, `parse` also accepts JSON.
 

@@ -74,7 +74,7 @@ impl History {
         let terminal = Terminal::of_stdout();
         rows.iter().try_for_each(|row| match self.shape.shape {
             Shape::Json => print_line(row.to_string()),
-            Shape::Yaml => print_line(format!("---\n{}", yaml(row))),
+            Shape::Yaml => print_line(format!("---\n{}", yaml(row)?)),
             Shape::Table | Shape::Wide if row["Kind"].is_null() => print_line(printable_cell(&user_event(row))),
             Shape::Table | Shape::Wide => write(change(row, &terminal).as_bytes()),
         })

@@ -47,7 +47,7 @@ impl Layout {
         match shape.shape {
             ListShape::Table | ListShape::Wide => write(self.table(rows, shape, is_first).as_bytes()),
             ListShape::Json => each.try_for_each(|row| print_line(row.to_string())),
-            ListShape::Yaml => each.try_for_each(|row| print_line(format!("---\n{}", yaml(row)))),
+            ListShape::Yaml => each.try_for_each(|row| print_line(format!("---\n{}", yaml(row)?))),
             ListShape::Name => each.try_for_each(|row| print_line(printable_cell(&text(row, self.key[0])))),
         }
     }

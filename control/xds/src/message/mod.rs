@@ -2,6 +2,9 @@
 //!
 //! Names and numbers are those of Envoy's API, version 3; unknown fields are skipped. A field of a `oneof` is declared as an
 //! optional one, which has the same encoding. Wrapper types such as `UInt32Value` are optional numbers.
+//!
+//! The messages are declared here because generated bindings compile all of Envoy's API, of which this server uses a small
+//! part, and generating only that part would make the build depend on Envoy's `.proto` files and a compiler for them.
 
 mod cluster;
 mod core;
