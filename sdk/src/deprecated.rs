@@ -12,21 +12,21 @@ pub(crate) mod http {
     use crate::net::{PooledConnection, ReplayBody, SendError};
     use crate::registry::{ApiResponse, StreamedResponse};
 
-    #[deprecated(since = "0.4.0", note = "renamed to `ApiResponse`")]
+    #[deprecated(since = "0.3.1", note = "renamed to `ApiResponse`")]
     pub type Answer = ApiResponse;
-    #[deprecated(since = "0.4.0", note = "renamed to `PooledConnection`")]
+    #[deprecated(since = "0.3.1", note = "renamed to `PooledConnection`")]
     pub type Lease<K, B> = PooledConnection<K, B>;
-    #[deprecated(since = "0.4.0", note = "renamed to `ReplayBody`")]
+    #[deprecated(since = "0.3.1", note = "renamed to `ReplayBody`")]
     pub type Payload<B> = ReplayBody<B>;
-    #[deprecated(since = "0.4.0", note = "renamed to `StreamedResponse`")]
+    #[deprecated(since = "0.3.1", note = "renamed to `StreamedResponse`")]
     pub type Streamed = StreamedResponse;
-    #[deprecated(since = "0.4.0", note = "renamed to `SendError`")]
+    #[deprecated(since = "0.3.1", note = "renamed to `SendError`")]
     pub type Unsent<B> = SendError<B>;
 
     impl<B> ReplayBody<B> {
         /// Copies the body, if it is buffered.
         #[doc(hidden)]
-        #[deprecated(since = "0.4.0", note = "renamed to `try_clone`")]
+        #[deprecated(since = "0.3.1", note = "renamed to `try_clone`")]
         #[must_use]
         pub fn again(&self) -> Option<Self> {
             self.try_clone()
@@ -41,24 +41,24 @@ pub(crate) mod call {
     use crate::call::{LatencyWindow, Permit, PropagatedContext, ServiceCallStats};
 
     #[doc(hidden)]
-    #[deprecated(since = "0.4.0", note = "renamed to `ServiceCallStats`")]
+    #[deprecated(since = "0.3.1", note = "renamed to `ServiceCallStats`")]
     pub type CallsOf = ServiceCallStats;
     #[doc(hidden)]
-    #[deprecated(since = "0.4.0", note = "renamed to `PropagatedContext`")]
+    #[deprecated(since = "0.3.1", note = "renamed to `PropagatedContext`")]
     pub type Inherited = PropagatedContext;
     #[doc(hidden)]
-    #[deprecated(since = "0.4.0", note = "renamed to `Permit`")]
+    #[deprecated(since = "0.3.1", note = "renamed to `Permit`")]
     pub type Place = Permit;
     #[doc(hidden)]
-    #[deprecated(since = "0.4.0", note = "renamed to `LatencyWindow`")]
+    #[deprecated(since = "0.3.1", note = "renamed to `LatencyWindow`")]
     pub type Seen = LatencyWindow;
     #[doc(hidden)]
     #[cfg(feature = "tower")]
-    #[deprecated(since = "0.4.0", note = "renamed to `LoadShed`")]
+    #[deprecated(since = "0.3.1", note = "renamed to `LoadShed`")]
     pub type Shed<S> = crate::call::LoadShed<S>;
     #[doc(hidden)]
     #[cfg(feature = "tower")]
-    #[deprecated(since = "0.4.0", note = "renamed to `LoadShedLayer`")]
+    #[deprecated(since = "0.3.1", note = "renamed to `LoadShedLayer`")]
     pub type ShedLayer = crate::call::LoadShedLayer;
 }
 
@@ -71,34 +71,34 @@ pub(crate) mod watch {
         WatchedValue, WithheldUpdate,
     };
 
-    #[deprecated(since = "0.4.0", note = "renamed to `BlockingQuery`")]
+    #[deprecated(since = "0.3.1", note = "renamed to `BlockingQuery`")]
     pub type Cursor = BlockingQuery;
-    #[deprecated(since = "0.4.0", note = "renamed to `BlockingQuerySettings`")]
+    #[deprecated(since = "0.3.1", note = "renamed to `BlockingQuerySettings`")]
     pub type CursorSettings = BlockingQuerySettings;
-    #[deprecated(since = "0.4.0", note = "renamed to `DialCounts`")]
+    #[deprecated(since = "0.3.1", note = "renamed to `DialCounts`")]
     pub type Dialled = DialCounts;
-    #[deprecated(since = "0.4.0", note = "renamed to `MassRemovalGuard`")]
+    #[deprecated(since = "0.3.1", note = "renamed to `MassRemovalGuard`")]
     pub type Doubt = MassRemovalGuard;
-    #[deprecated(since = "0.4.0", note = "renamed to `MassRemovalSettings`")]
+    #[deprecated(since = "0.3.1", note = "renamed to `MassRemovalSettings`")]
     pub type DoubtSettings = MassRemovalSettings;
-    #[deprecated(since = "0.4.0", note = "renamed to `WithheldUpdate`")]
+    #[deprecated(since = "0.3.1", note = "renamed to `WithheldUpdate`")]
     pub type Held = WithheldUpdate;
-    #[deprecated(since = "0.4.0", note = "renamed to `WatchedValue`")]
+    #[deprecated(since = "0.3.1", note = "renamed to `WatchedValue`")]
     pub type Live<S> = WatchedValue<S>;
-    #[deprecated(since = "0.4.0", note = "renamed to `QueryParameters`")]
+    #[deprecated(since = "0.3.1", note = "renamed to `QueryParameters`")]
     pub type Question = QueryParameters;
 
     impl ClientBuilder {
         /// Sets when an update that removes nearly all endpoints of a service is withheld.
         #[doc(hidden)]
-        #[deprecated(since = "0.4.0", note = "renamed to `mass_removal`")]
+        #[deprecated(since = "0.3.1", note = "renamed to `mass_removal`")]
         pub fn doubt(self, settings: MassRemovalSettings) -> Self {
             self.mass_removal(settings)
         }
 
         /// Sets how endpoints are dialed that the registry suddenly no longer lists.
         #[doc(hidden)]
-        #[deprecated(since = "0.4.0", note = "renamed to `mass_removal_dialer`")]
+        #[deprecated(since = "0.3.1", note = "renamed to `mass_removal_dialer`")]
         pub fn doubt_dialer(self, dialer: Dialer) -> Self {
             self.mass_removal_dialer(dialer)
         }
@@ -110,18 +110,18 @@ pub(crate) mod registration {
     pub use crate::registration::ActResult as Told;
     use crate::registration::{InFlightRequest, ReconcilePlan, RuntimeWatchdog};
 
-    #[deprecated(since = "0.4.0", note = "renamed to `InFlightRequest`")]
+    #[deprecated(since = "0.3.1", note = "renamed to `InFlightRequest`")]
     pub type Moving = InFlightRequest;
-    #[deprecated(since = "0.4.0", note = "renamed to `ReconcilePlan`")]
+    #[deprecated(since = "0.3.1", note = "renamed to `ReconcilePlan`")]
     pub type Plan = ReconcilePlan;
-    #[deprecated(since = "0.4.0", note = "renamed to `RuntimeWatchdog`")]
+    #[deprecated(since = "0.3.1", note = "renamed to `RuntimeWatchdog`")]
     pub type Pulse = RuntimeWatchdog;
 }
 
 /// Former names in [`crate::check::process`].
 #[cfg(feature = "check")]
 pub(crate) mod check {
-    #[deprecated(since = "0.4.0", note = "renamed to `ProcessMonitor`")]
+    #[deprecated(since = "0.3.1", note = "renamed to `ProcessMonitor`")]
     pub type Follower = crate::check::process::ProcessMonitor;
 }
 
@@ -136,27 +136,27 @@ pub(crate) mod balance {
     use crate::catalog::Member;
     use crate::endpoint::EndpointLoad;
 
-    #[deprecated(since = "0.4.0", note = "renamed to `PickRequest`")]
+    #[deprecated(since = "0.3.1", note = "renamed to `PickRequest`")]
     pub type Ask<'a> = PickRequest<'a>;
-    #[deprecated(since = "0.4.0", note = "renamed to `EndpointSet`")]
+    #[deprecated(since = "0.3.1", note = "renamed to `EndpointSet`")]
     pub type Group = EndpointSet;
-    #[deprecated(since = "0.4.0", note = "renamed to `EndpointFilter`")]
+    #[deprecated(since = "0.3.1", note = "renamed to `EndpointFilter`")]
     pub type Only = EndpointFilter;
-    #[deprecated(since = "0.4.0", note = "renamed to `PickGuard`")]
+    #[deprecated(since = "0.3.1", note = "renamed to `PickGuard`")]
     pub type Picked = PickGuard;
-    #[deprecated(since = "0.4.0", note = "renamed to `ZoneSpillover`")]
+    #[deprecated(since = "0.3.1", note = "renamed to `ZoneSpillover`")]
     pub type Spill = ZoneSpillover;
-    #[deprecated(since = "0.4.0", note = "renamed to `ProbeTargets`")]
+    #[deprecated(since = "0.3.1", note = "renamed to `ProbeTargets`")]
     pub type Targets = ProbeTargets;
-    #[deprecated(since = "0.4.0", note = "renamed to `PickCounter`")]
+    #[deprecated(since = "0.3.1", note = "renamed to `PickCounter`")]
     pub type Turns<'a> = PickCounter<'a>;
-    #[deprecated(since = "0.4.0", note = "renamed to `PickContext`")]
+    #[deprecated(since = "0.3.1", note = "renamed to `PickContext`")]
     pub type Worker<'a> = PickContext<'a>;
 
     impl PickRequest<'_> {
         /// Prefers an endpoint outside the caller's zone.
         #[doc(hidden)]
-        #[deprecated(since = "0.4.0", note = "renamed to `prefer_other_zone`")]
+        #[deprecated(since = "0.3.1", note = "renamed to `prefer_other_zone`")]
         #[must_use]
         pub const fn abroad(self) -> Self {
             self.prefer_other_zone()
@@ -164,7 +164,7 @@ pub(crate) mod balance {
 
         /// Reports whether other zones are preferred.
         #[doc(hidden)]
-        #[deprecated(since = "0.4.0", note = "renamed to `prefers_other_zone`")]
+        #[deprecated(since = "0.3.1", note = "renamed to `prefers_other_zone`")]
         #[must_use]
         pub const fn is_abroad(&self) -> bool {
             self.prefers_other_zone()
@@ -174,7 +174,7 @@ pub(crate) mod balance {
     impl<'a> PickCounter<'a> {
         /// Counts on a counter that no other thread advances at the same time.
         #[doc(hidden)]
-        #[deprecated(since = "0.4.0", note = "renamed to `exclusive`")]
+        #[deprecated(since = "0.3.1", note = "renamed to `exclusive`")]
         #[must_use]
         pub const fn alone(counter: &'a std::sync::atomic::AtomicU64) -> Self {
             Self::exclusive(counter)
@@ -184,7 +184,7 @@ pub(crate) mod balance {
     impl EndpointSet {
         /// Returns what policies read of the endpoint at `position`.
         #[doc(hidden)]
-        #[deprecated(since = "0.4.0", note = "renamed to `load`")]
+        #[deprecated(since = "0.3.1", note = "renamed to `load`")]
         #[must_use]
         pub fn gauge(&self, position: usize) -> Option<&EndpointLoad> {
             self.load(position)
@@ -194,7 +194,7 @@ pub(crate) mod balance {
     impl Balancer {
         /// Returns a second handle.
         #[doc(hidden)]
-        #[deprecated(since = "0.4.0", note = "a `Balancer` picks as fast; clone it")]
+        #[deprecated(since = "0.3.1", note = "a `Balancer` picks as fast; clone it")]
         #[must_use]
         pub fn local(&self) -> Local {
             Local(self.clone())
@@ -202,7 +202,7 @@ pub(crate) mod balance {
     }
 
     /// A handle that picks as its [`Balancer`] does.
-    #[deprecated(since = "0.4.0", note = "use `Balancer`")]
+    #[deprecated(since = "0.3.1", note = "use `Balancer`")]
     pub struct Local(Balancer);
 
     impl Local {
@@ -246,7 +246,7 @@ pub(crate) mod catalog {
     impl Snapshot {
         /// Returns the ejection state of the service.
         #[doc(hidden)]
-        #[deprecated(since = "0.4.0", note = "renamed to `ejections`")]
+        #[deprecated(since = "0.3.1", note = "renamed to `ejections`")]
         #[must_use]
         pub fn aside(&self) -> &Arc<EjectionState> {
             self.ejections()
@@ -254,7 +254,7 @@ pub(crate) mod catalog {
 
         /// Counts the eligible endpoints that are ejected.
         #[doc(hidden)]
-        #[deprecated(since = "0.4.0", note = "renamed to `ejected_len`")]
+        #[deprecated(since = "0.3.1", note = "renamed to `ejected_len`")]
         #[must_use]
         pub fn aside_len(&self) -> usize {
             self.ejected_len()
@@ -262,7 +262,7 @@ pub(crate) mod catalog {
 
         /// Returns what policies read of the endpoint at `position`.
         #[doc(hidden)]
-        #[deprecated(since = "0.4.0", note = "renamed to `load`")]
+        #[deprecated(since = "0.3.1", note = "renamed to `load`")]
         #[must_use]
         pub fn gauge(&self, position: usize) -> Option<&EndpointLoad> {
             self.load(position)
@@ -270,7 +270,7 @@ pub(crate) mod catalog {
 
         /// Returns the probe results of the service.
         #[doc(hidden)]
-        #[deprecated(since = "0.4.0", note = "renamed to `probe_pool`")]
+        #[deprecated(since = "0.3.1", note = "renamed to `probe_pool`")]
         #[must_use]
         pub fn replies(&self) -> &Arc<ProbePool> {
             self.probe_pool()
@@ -278,7 +278,7 @@ pub(crate) mod catalog {
 
         /// Ejects outliers if their interval is over.
         #[doc(hidden)]
-        #[deprecated(since = "0.4.0", note = "renamed to `eject_outliers`")]
+        #[deprecated(since = "0.3.1", note = "renamed to `eject_outliers`")]
         pub fn sweep(&self) -> usize {
             self.eject_outliers()
         }
@@ -289,17 +289,17 @@ pub(crate) mod catalog {
 pub(crate) mod endpoint {
     use crate::endpoint::{EjectionState, EndpointLoad, EndpointStats, ProbePool};
 
-    #[deprecated(since = "0.4.0", note = "renamed to `EjectionState`")]
+    #[deprecated(since = "0.3.1", note = "renamed to `EjectionState`")]
     pub type Aside = EjectionState;
-    #[deprecated(since = "0.4.0", note = "renamed to `EndpointLoad`")]
+    #[deprecated(since = "0.3.1", note = "renamed to `EndpointLoad`")]
     pub type Gauge = EndpointLoad;
-    #[deprecated(since = "0.4.0", note = "renamed to `ProbePool`")]
+    #[deprecated(since = "0.3.1", note = "renamed to `ProbePool`")]
     pub type Replies = ProbePool;
 
     impl EndpointLoad {
         /// Reports whether the endpoint is ejected at `now` of its clock.
         #[doc(hidden)]
-        #[deprecated(since = "0.4.0", note = "renamed to `is_ejected`")]
+        #[deprecated(since = "0.3.1", note = "renamed to `is_ejected`")]
         #[must_use]
         pub fn is_aside(&self, now: u64) -> bool {
             self.is_ejected(now)
@@ -309,7 +309,7 @@ pub(crate) mod endpoint {
     impl EndpointStats {
         /// Returns the part that picks read.
         #[doc(hidden)]
-        #[deprecated(since = "0.4.0", note = "renamed to `load`")]
+        #[deprecated(since = "0.3.1", note = "renamed to `load`")]
         #[must_use]
         pub fn gauge(&self) -> &EndpointLoad {
             self.load()
@@ -317,7 +317,7 @@ pub(crate) mod endpoint {
 
         /// Reports whether the endpoint is ejected at `now` of its clock.
         #[doc(hidden)]
-        #[deprecated(since = "0.4.0", note = "renamed to `is_ejected`")]
+        #[deprecated(since = "0.3.1", note = "renamed to `is_ejected`")]
         #[must_use]
         pub fn is_aside(&self, now: u64) -> bool {
             self.is_ejected(now)

@@ -29,7 +29,7 @@ pub trait Picker: Send + Sync {
 
     /// Not called. [`Self::pick`] answers every request.
     #[doc(hidden)]
-    #[deprecated(since = "0.4.0", note = "implement `pick` only")]
+    #[deprecated(since = "0.3.1", note = "implement `pick` only")]
     fn pick_open(&self, set: &EndpointSet, hash: Option<u64>, counter: PickCounter<'_>) -> Option<usize> {
         let request = hash.map_or(PickRequest::any(), PickRequest::hash);
         self.pick(set, &request, &mut PickContext::unfiltered(counter))
@@ -37,7 +37,7 @@ pub trait Picker: Send + Sync {
 
     /// Not called. Each change builds a new picker off the request path.
     #[doc(hidden)]
-    #[deprecated(since = "0.4.0", note = "a picker is built for every change")]
+    #[deprecated(since = "0.3.1", note = "a picker is built for every change")]
     #[allow(deprecated)]
     fn follow(&self, before: &EndpointSet, now: &EndpointSet) -> Option<Follower> {
         let _ = (before, now);
@@ -47,7 +47,7 @@ pub trait Picker: Send + Sync {
 
 /// The former result of `Picker::follow`, which is not called.
 #[doc(hidden)]
-#[deprecated(since = "0.4.0", note = "a picker is built for every change")]
+#[deprecated(since = "0.3.1", note = "a picker is built for every change")]
 pub struct Follower(());
 
 #[allow(deprecated)]
