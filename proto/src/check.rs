@@ -32,7 +32,7 @@ pub enum CheckStatus {
 }
 
 impl CheckStatus {
-    /// The name in requests and answers.
+    /// The name in requests and responses.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -126,14 +126,15 @@ impl Check {
         }
     }
 
-    /// Whether an application keeps it registered, which named its node with `?node=`. The agent of that node does not.
+    /// Whether an application registered it on a node named with `?node=`. The application then keeps it registered,
+    /// not the node's agent.
     #[must_use]
     pub fn is_of_application(&self) -> bool {
         self.owner == CheckOwner::Agent && self.shown_definition.ends_with(OF_APPLICATION)
     }
 
-    /// Records that an application keeps it registered; not for a check with a [reader](Self::reader), because nodes of
-    /// earlier releases look for a token with the whole text.
+    /// Records that an application keeps it registered. Does not apply to a check with a [reader](Self::reader),
+    /// because nodes of earlier releases treat the whole text as the token's accessor id.
     pub fn set_of_application(&mut self) {
         if self.owner == CheckOwner::Agent && self.shown_definition.is_empty() {
             self.shown_definition = OF_APPLICATION.into();
@@ -177,7 +178,7 @@ impl AggregatedStatus {
         AggregatedStatus::Status(worst)
     }
 
-    /// The name in requests and answers.
+    /// The name in requests and responses.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {

@@ -36,7 +36,7 @@ pub enum InvalidCoordinate {
     Number,
 }
 
-/// A coordinate in the form of the HTTP interface.
+/// A coordinate in the form of the HTTP API.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[cfg_attr(feature = "schema", schemars(rename = "Coordinate"))]

@@ -10,11 +10,11 @@ use serde::{Deserialize, Serialize};
 use crate::name::{InstanceId, NodeName};
 use crate::text::Text;
 
-/// The largest output stored, in bytes, unless the check sets a lower limit.
+/// The maximum size of the stored output, in bytes, unless the check sets a lower limit.
 pub const OUTPUT_MAX: usize = 4096;
-/// The shortest time between two runs.
+/// The minimum time between two runs.
 pub const INTERVAL_MIN: Duration = Duration::from_secs(1);
-/// The shortest time after which a critical instance is deregistered.
+/// The minimum time after which a critical instance is deregistered.
 pub const REAP_AFTER_MIN: Duration = Duration::from_secs(60);
 
 /// A complete definition of a check.
@@ -30,7 +30,7 @@ pub struct CheckDefinition {
     pub thresholds: Thresholds,
     /// The time in critical after which the instance is deregistered.
     pub reap_after: Option<Duration>,
-    /// The largest output stored, in bytes.
+    /// The maximum size of the stored output, in bytes.
     pub output_max: usize,
     /// Limits of measured values.
     pub limits: Limits,
@@ -53,7 +53,7 @@ pub enum Probe {
         /// TLS settings, if TLS is used.
         tls: Option<Tls>,
     },
-    /// A UDP datagram: an answer or silence is passing, a refusal is critical.
+    /// A UDP datagram: a response or silence is passing, a refusal is critical.
     Udp {
         /// `host:port`.
         address: Text,
@@ -89,7 +89,7 @@ pub enum Probe {
 }
 
 impl Probe {
-    /// The name of the kind in requests and answers.
+    /// The name of the kind in requests and responses.
     #[must_use]
     pub fn kind(&self) -> &'static str {
         match self {
@@ -187,7 +187,7 @@ pub struct LatencyLimit {
     pub limit: Limit,
 }
 
-/// The figures that an application reports with a heartbeat.
+/// The metrics that an application reports with a heartbeat.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]

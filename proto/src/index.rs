@@ -1,8 +1,8 @@
 //! The registry's index, and the rules by which clients and servers use it.
 //!
 //! Every command that changes the registry increments the index. A reader sends the last index that it saw, and the
-//! answer waits until the data may have changed. Used by the registry (to stamp rows), the HTTP interface (to answer)
-//! and the SDK (to interpret answers).
+//! response waits until the data may have changed. Used by the registry (to stamp rows), the HTTP API (to respond) and
+//! the SDK (to interpret responses).
 
 use std::fmt;
 use std::str::FromStr;
@@ -51,7 +51,7 @@ impl FromStr for Index {
 
 /// How long a blocking query waits by default.
 pub const WAIT_DEFAULT: Duration = Duration::from_secs(300);
-/// The longest time that a blocking query may wait.
+/// The maximum time that a blocking query may wait.
 pub const WAIT_MAX: Duration = Duration::from_secs(600);
 
 /// How long a blocking query waits: the requested time within the limits, plus a random share of up to a sixteenth, so
@@ -63,7 +63,7 @@ pub fn wait_for(wish: Option<Duration>, dice: u64) -> Duration {
     wait_within(wish, WAIT_DEFAULT, WAIT_MAX, dice)
 }
 
-/// The same with limits set by the operator.
+/// Like [`wait_for`], with limits set by the operator.
 #[must_use]
 pub fn wait_within(wish: Option<Duration>, default: Duration, max: Duration, dice: u64) -> Duration {
     let wait = match wish {

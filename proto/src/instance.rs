@@ -10,8 +10,8 @@ use crate::text::{Map, Meta, Tags, Text};
 /// SDK; callers use it for a slow start.
 pub const STARTED_META: &str = "callboard-started";
 
-/// Ends [`Instance::proxy`] and `Check::shown_definition` of rows that an application registered on a node that it named.
-/// Nodes of every release read these texts with white space at the end, and no client sees it.
+/// The suffix of [`Instance::proxy`] and `Check::shown_definition` of rows that an application registered on a node
+/// that it named. Nodes of every release read these texts with white space at the end, and no client sees it.
 pub(crate) const OF_APPLICATION: &str = " ";
 
 /// How often an instance is selected, relative to the other instances.
@@ -59,7 +59,7 @@ pub struct Instance {
     pub address: Text,
     /// Addresses by network.
     pub tagged_addresses: Map<ServiceAddress>,
-    /// Free key-value pairs.
+    /// Arbitrary key-value metadata.
     pub meta: Meta,
     /// Port, 0 when it has none.
     pub port: u16,
@@ -72,7 +72,7 @@ pub struct Instance {
     /// The proxy settings as the client wrote them: a JSON object as text, or empty. Stored as text because the
     /// registry does not interpret them. For a space at the end, see [`Instance::is_of_application`].
     pub proxy: Text,
-    /// Whether it supports mesh TLS natively.
+    /// Whether it supports mutual TLS natively.
     pub connect_native: bool,
     /// When it was first registered.
     pub created: Index,
@@ -81,7 +81,8 @@ pub struct Instance {
 }
 
 impl Instance {
-    /// Whether an application keeps it registered, which named its node with `?node=`. The agent of that node does not.
+    /// Whether an application registered it on a node named with `?node=`. The application then keeps it registered,
+    /// not the node's agent.
     #[must_use]
     pub fn is_of_application(&self) -> bool {
         self.proxy.ends_with(OF_APPLICATION)
@@ -94,7 +95,7 @@ impl Instance {
         }
     }
 
-    /// The service for which it accepts mesh TLS: its own, natively, or the one that it proxies.
+    /// The service for which it accepts mutual TLS: its own, natively, or the one that it proxies.
     #[must_use]
     pub fn mesh_service(&self) -> Option<ServiceName> {
         if &*self.kind != "connect-proxy" {

@@ -2,7 +2,7 @@
 //!
 //! An intention names a source (the caller) and a destination (the called service); `*` matches any. Of the intentions
 //! that match a call, the most specific one applies, where an exact destination outranks an exact source. Without a
-//! match the default applies. Used by the HTTP interface, and by services that authorize calls.
+//! match the default applies. Used by the HTTP API, and by services that authorize calls.
 
 use std::fmt::Write as _;
 

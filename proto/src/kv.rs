@@ -7,9 +7,9 @@ use serde::{Deserialize, Serialize};
 use crate::index::Index;
 use crate::text::Text;
 
-/// The largest value, in bytes.
+/// The maximum size of a value, in bytes.
 pub const VALUE_MAX: usize = 512 * 1024;
-/// The longest key, in bytes.
+/// The maximum length of a key, in bytes.
 pub const KEY_MAX: usize = 4 * 1024;
 
 /// A stored key.

@@ -101,7 +101,7 @@ macro_rules! name {
         impl Ord for $name {
             #[inline]
             fn cmp(&self, other: &Self) -> Ordering {
-                // Keys of tables begin with a name that many of them share.
+                // Many table keys begin with the same shared name, so compare the pointers first.
                 if Arc::ptr_eq(&self.0, &other.0) { Ordering::Equal } else { self.0.cmp(&other.0) }
             }
         }

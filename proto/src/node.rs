@@ -17,7 +17,7 @@ pub struct Node {
     pub address: Text,
     /// Addresses by network: `lan`, `wan`, `lan_ipv4`, …
     pub tagged_addresses: Meta,
-    /// Free key-value pairs.
+    /// Arbitrary key-value metadata.
     pub meta: Meta,
     /// When the node was first registered.
     pub created: Index,

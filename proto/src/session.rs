@@ -15,11 +15,11 @@ pub const LOCK_DELAY_MAX: Duration = Duration::from_secs(60);
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub enum SessionBehavior {
-    /// They are kept and unlocked.
+    /// The keys are kept and unlocked.
     #[default]
     #[serde(rename = "release")]
     Release,
-    /// They are deleted.
+    /// The keys are deleted.
     #[serde(rename = "delete")]
     Delete,
 }

@@ -1,7 +1,7 @@
 //! Shared texts, lists and maps that are cheap to clone, for the fields of rows.
 //!
-//! Every answer clones the rows that it contains. With these types a clone only counts references, and an empty list or
-//! map needs no heap memory.
+//! Every response clones the rows that it contains. With these types a clone only counts references, and an empty list
+//! or map needs no heap memory.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -17,7 +17,7 @@ pub type Text = Arc<str>;
 #[derive(Clone)]
 pub struct Map<V>(Option<Arc<BTreeMap<Text, V>>>);
 
-/// Free key-value pairs of a node or an instance.
+/// Arbitrary key-value metadata of a node or an instance.
 pub type Meta = Map<Text>;
 
 impl<V> Map<V> {

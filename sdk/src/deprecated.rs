@@ -182,7 +182,7 @@ pub(crate) mod balance {
     }
 
     impl EndpointSet {
-        /// Returns what policies read of the endpoint at `position`.
+        /// Returns the load of the endpoint at `position`.
         #[doc(hidden)]
         #[deprecated(since = "0.3.1", note = "renamed to `load`")]
         #[must_use]
@@ -260,7 +260,7 @@ pub(crate) mod catalog {
             self.ejected_len()
         }
 
-        /// Returns what policies read of the endpoint at `position`.
+        /// Returns the load of the endpoint at `position`.
         #[doc(hidden)]
         #[deprecated(since = "0.3.1", note = "renamed to `load`")]
         #[must_use]

@@ -1,4 +1,4 @@
-//! Which service a host name means: `http://users/7` becomes a pick among the instances of `users`.
+//! Maps host names to services: `http://users/7` becomes a pick among the instances of `users`.
 //!
 //! For adapters of clients that only know URLs. Everything else names its service directly.
 

@@ -1,8 +1,8 @@
-//! An endpoint that can be dialled, as the registry described it, and what this process knows of it.
+//! An endpoint that can be dialled, as the registry described it, and this process's statistics for it.
 //!
 //! [`Endpoint`] is the immutable half: identity, address, weight. [`EndpointStats`] is the live half: calls in flight,
-//! failures in a row, ejection. What a pick reads of it is its [`EndpointLoad`]. This module knows neither the wire
-//! format nor snapshots nor policies; `catalog` holds endpoints and `balance` picks among them.
+//! failures in a row, ejection. A pick reads only its [`EndpointLoad`]. This module knows neither the wire format nor
+//! snapshots nor policies; `catalog` holds endpoints and `balance` picks among them.
 
 mod clock;
 mod ejection;
@@ -159,7 +159,7 @@ impl Endpoint {
         self
     }
 
-    /// Sets the UDP port on which the instance answers load probes.
+    /// Sets the UDP port on which the instance responds to load probes.
     #[must_use]
     pub fn probed_on(mut self, port: u16) -> Self {
         self.probe_port = (port != 0).then_some(port);
@@ -180,13 +180,13 @@ impl Endpoint {
         self
     }
 
-    /// Names the instance; unique on its node.
+    /// Returns the ID of the instance, which is unique on its node.
     #[must_use]
     pub fn id(&self) -> &str {
         &self.id
     }
 
-    /// Names the node; empty when unknown.
+    /// Returns the name of the node; empty when unknown.
     #[must_use]
     pub fn node(&self) -> &str {
         &self.node
@@ -228,7 +228,7 @@ impl Endpoint {
         self.health
     }
 
-    /// Returns the weight that counts in the present health: 0 while critical or drained.
+    /// Returns the effective weight for the current health: 0 while critical or drained.
     #[must_use]
     pub fn weight_effective(&self) -> u32 {
         match self.health {

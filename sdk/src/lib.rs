@@ -20,11 +20,11 @@
 //!   the choice among them. No I/O.
 //! - [`route`]: the registry's rules for calls (routes, splits, resolvers). No I/O.
 //! - [`load`]: how busy a server is, reported and probed.
-//! - [`http`]: connections, and the transport to the registry.
+//! - [`http`]: connection settings, TLS, and raw responses of the registry.
 //! - [`watch`], [`registration`], [`lock`] and `check` (feature): live copies of the registry, the registration of this
 //!   process, locks and elections, health checks.
-//! - [`call`]: calls to services, with retries, deadlines, hedging and limits; [`connect`] for plain TCP; `mesh` (feature
-//!   `tls`) for TLS with certificates of the registry's authority.
+//! - [`call`]: calls to services, with retries, deadlines, hedging and limits; [`connect`] for plain TCP; `mesh`
+//!   (feature `tls`) for mutual TLS with certificates from the registry's CA.
 //! - [`client`] and [`config`]: the handle from which all of it is obtained, and its settings.
 //! - [`tower`], `axum`, `hyper`, `reqwest`, `tonic` and `metrics` (features): adapters; `testing` (feature): a registry in
 //!   memory for the tests of applications.
@@ -78,12 +78,12 @@ pub mod backoff {
     pub use crate::retry::Backoff;
 }
 
-/// TCP connections to the endpoints of a service, for every protocol that is not HTTP.
+/// TCP connections to the endpoints of a service, forevery protocol that is not HTTP.
 pub mod connect {
     pub use crate::call::{ConnectSettings, Connector, ServiceStream};
 }
 
-/// HTTP connections: the connection pool, request bodies that can be sent again, and the transport to the registry.
+/// HTTP connections: their settings, TLS, and raw responses of the registry.
 pub mod http {
     #[doc(hidden)]
     pub use crate::deprecated::http::*;
@@ -95,7 +95,7 @@ pub mod http {
     };
     pub use crate::registry::{ApiResponse, StreamedResponse};
 
-    // Only for our own programs.
+    // Internals, public for the other crates of this workspace and for programs written for earlier releases.
     #[doc(hidden)]
     pub use crate::{
         net::{Bounds, PooledConnection, SendError, discard, find_header, has_header, poll_write_joined},

@@ -1,10 +1,10 @@
-//! Commands of Consul that this program does not have: the error says why, instead of calling them unknown.
+//! Commands of Consul that this binary does not have: the error says why, instead of calling them unknown.
 
 use std::ffi::OsString;
 
 use crate::error::Failure;
 
-/// The words of a command, why it is absent, and what can be used instead.
+/// Each command's name, why it is unsupported, and the alternative.
 const COMMANDS: [(&[&str], &str, &str); 12] = [
     (&["peering"], NO_PEERING, "`callboard export` and `callboard import` copy the contents of a registry"),
     (
@@ -28,7 +28,7 @@ const ENTERPRISE: &str = "it belongs to Consul Enterprise";
 const NO_PEERING: &str = "clusters cannot be peered";
 const SIDECAR: &str = "`callboard-sidecar` is the proxy";
 
-/// The error for a command line with such a command; `None` for any other.
+/// Returns the error for an unsupported command; `None` for any other command line.
 pub(crate) fn failure(arguments: &[OsString]) -> Option<Failure> {
     let words: Vec<&str> = arguments.iter().skip(1).map_while(|word| word.to_str()).collect();
     let (command, reason, hint) = COMMANDS.iter().find(|(command, ..)| words.starts_with(command))?;

@@ -1,4 +1,4 @@
-//! What an operator must know of a certificate: its names, and when it ends.
+//! The names and the expiry of a certificate, for reports.
 
 use callboard::config::ClientBuilder;
 use callboard::http::Address;
@@ -62,7 +62,7 @@ impl Certificate {
         }
     }
 
-    /// The day on which it ends, and how far away that is.
+    /// Formats the expiry date and its distance from now.
     pub(crate) fn end(&self, now: i64) -> String {
         let day = OffsetDateTime::from_unix_timestamp(self.not_after).map(|end| end.date().to_string());
         let day = day.unwrap_or_default();

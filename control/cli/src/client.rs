@@ -1,6 +1,7 @@
 //! The connection to an agent: its flags, and requests over the SDK's client.
 //!
-//! The SDK reads the environment variables. A flag takes precedence over `CALLBOARD_…`, and that over `CONSUL_…`.
+//! The SDK reads the environment variables. A flag takes precedence over `CALLBOARD_…`, which takes precedence over
+//! `CONSUL_…`.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -25,7 +26,7 @@ pub(crate) use callboard_node::api_target::Target;
 /// The timeout of requests that do not wait for anything.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 
-/// A text that is never printed.
+/// A string that is never printed.
 #[derive(Clone)]
 pub(crate) struct Secret(pub(super) String);
 
@@ -59,16 +60,16 @@ pub(crate) struct ClientFlags {
     /// File with the ACL token [env: CONSUL_HTTP_TOKEN_FILE]
     #[arg(long, value_name = "FILE", help_heading = HEADING)]
     token_file: Option<PathBuf>,
-    /// Datacenter to query [default: that of the agent]
+    /// Datacenter to query [default: the agent's datacenter]
     #[arg(long, value_name = "NAME", help_heading = HEADING)]
     datacenter: Option<String>,
-    /// Accept an answer from any server, not only from the leader
+    /// Accept a response from any server, not only from the leader
     #[arg(long, help_heading = HEADING)]
     stale: bool,
-    /// File with trusted authorities, PEM [env: CONSUL_CACERT]
+    /// File with trusted CA certificates, PEM [env: CONSUL_CACERT]
     #[arg(long, value_name = "FILE", help_heading = HEADING)]
     ca_file: Option<PathBuf>,
-    /// Folder with trusted authorities [env: CONSUL_CAPATH]
+    /// Directory with trusted CA certificates [env: CONSUL_CAPATH]
     #[arg(long, value_name = "FOLDER", help_heading = HEADING)]
     ca_path: Option<PathBuf>,
     /// Client certificate, PEM [env: CONSUL_CLIENT_CERT]
@@ -89,7 +90,7 @@ pub(crate) struct ClientFlags {
 }
 
 impl ClientFlags {
-    /// The settings of the client. What no flag sets is read from the environment.
+    /// The settings of the client. Settings without a flag are read from the environment.
     fn settings(&self) -> ClientBuilder {
         let tls = TlsOptions {
             ca_file: self.ca_file.clone(),
@@ -106,12 +107,12 @@ impl ClientFlags {
         }
     }
 
-    /// The settings of the client, and of the environment.
+    /// The client's settings, completed from the environment.
     pub(crate) fn settings_or_env(&self) -> ClientBuilder {
         self.settings().or_env()
     }
 
-    /// What sets the address of the agent.
+    /// The flag or variable that sets the agent's address.
     pub(crate) fn address_source(&self) -> String {
         match self.http_addr.as_deref() {
             Some(address) if !address.is_empty() => "-http-addr".to_owned(),
@@ -119,7 +120,7 @@ impl ClientFlags {
         }
     }
 
-    /// The same flags for one of the servers.
+    /// Returns a copy of the flags that addresses one server.
     pub(crate) fn at(&self, server: &Address) -> Self {
         let scheme = if server.is_https() { "https" } else { "http" };
         let address = match server.authority().strip_prefix("unix:") {
@@ -129,7 +130,7 @@ impl ClientFlags {
         Self { http_addr: Some(address), ..self.clone() }
     }
 
-    /// What sets the token; none if there is none.
+    /// The flag or variable that sets the token; `None` without a token.
     pub(crate) fn token_source(&self) -> Option<String> {
         let is_given = self.token.as_ref().is_some_and(|token| !token.0.is_empty());
         match (is_given, &self.token_file) {
@@ -139,7 +140,7 @@ impl ClientFlags {
         }
     }
 
-    /// The token itself, for programs that this one configures.
+    /// The token's secret, for the configuration of other programs.
     pub(crate) fn token_text(&self) -> Result<Option<String>, Failure> {
         if let Some(Secret(token)) = self.token.as_ref().filter(|token| !token.0.is_empty()) {
             return Ok(Some(token.clone()));
@@ -205,7 +206,7 @@ impl Api {
     ) -> Result<Answer, Failure> {
         let target = self.full(target, method == Method::GET);
         let answer = self.client.request_within(method, &target, body, patience).await?;
-        // Once, because some commands send many requests.
+        // Warn only once, because some commands send many requests.
         static TOLD: AtomicBool = AtomicBool::new(false);
         if answer.header(FILTERED_BY_ACLS) == Some("true") && !TOLD.swap(true, Ordering::Relaxed) {
             print_note("The result is incomplete: the token may not read all of it");

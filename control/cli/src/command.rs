@@ -39,17 +39,17 @@ enum Command {
     Completion(completion::Completion),
     /// Read and write config entries
     Config(config_entry::Config),
-    /// Manage the service mesh: the certificate authority, and Envoy
+    /// Manage the service mesh: the CA, and Envoy
     Connect(connect::Connect),
-    /// Work on the data folder of a stopped node
+    /// Work on the data directory of a stopped node
     DataDir(data_dir::DataDir),
     /// Collect diagnostic data of an agent in an archive
     Debug(debug::Debug),
-    // The help of a command with more than a line is that of its arguments.
+    // No doc comment: it would replace the longer help on the command's arguments.
     Doctor(Box<doctor::Doctor>),
     /// Fire a user event
     Event(event::Fire),
-    /// Show and follow what changes in the cluster
+    /// Show and follow changes in the cluster
     #[command(subcommand)]
     Events(events::Events),
     /// Run a command on other nodes
@@ -90,7 +90,7 @@ enum Command {
     Members(members::Members),
     /// Stream the log of an agent
     Monitor(monitor::Monitor),
-    /// List and follow nodes, and take them out of use
+    /// List and follow nodes, and put them in maintenance
     #[command(subcommand)]
     Nodes(nodes::Nodes),
     /// Manage the servers: Raft, autopilot, usage
@@ -107,11 +107,11 @@ enum Command {
     /// Save, restore and inspect snapshots of the registry
     Snapshot(snapshot::Snapshot),
     Status(status::Status),
-    /// Create a certificate authority and certificates for agents
+    /// Create a CA and certificates for agents
     #[command(subcommand)]
     Tls(tls::Tls),
     Top(top::Top),
-    /// Print the version of this program and of the Consul API it supports
+    /// Print the version of this binary and of the Consul API it supports
     Version(version::Version),
     /// Watch for changes, and print them or run a command
     Watch(Box<watch::Watch>),

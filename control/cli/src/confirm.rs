@@ -1,6 +1,7 @@
-//! The question before a command does what cannot be undone.
+//! Confirmation prompts for commands that cannot be undone.
 //!
-//! Callboard's own commands need an answer or `-yes`. Consul's commands ask only on a terminal, so that scripts keep working.
+//! Callboard's own commands need a confirmation or `-yes`. Consul's commands ask only on a terminal, so that scripts
+//! keep working.
 
 use std::io::{self, BufRead as _, IsTerminal as _, Read as _, Write as _};
 
@@ -10,7 +11,7 @@ use clap::{ArgMatches, Args, Command};
 use crate::error::{Failure, Kind};
 use crate::output::printable_cell;
 
-/// The commands of Consul that ask: their names, the arguments that can name the subject, and the question about it.
+/// The Consul commands that prompt: their names, the arguments that can name the subject, and the prompt.
 const QUESTIONS: [(&str, &[&str], &str); 12] = [
     ("acl auth-method delete", &["name"], "Delete the auth method {} with its binding rules and tokens?"),
     ("acl binding-rule delete", &["id"], "Delete the binding rule {}?"),
@@ -28,10 +29,10 @@ const QUESTIONS: [(&str, &[&str], &str); 12] = [
 
 const KV_DELETE: &str = "kv delete";
 
-/// The longest answer that is read, in bytes.
+/// The maximum length of the user's input, in bytes.
 const ANSWER_MAX: u64 = 256;
 
-// The flag that answers the question. A doc comment would replace the help of the commands that get it.
+// The flag that skips the prompt. A doc comment would replace the help of the commands that get it.
 #[derive(Debug, Args)]
 pub(crate) struct Consent {
     /// Do not ask for confirmation
@@ -52,12 +53,12 @@ impl Consent {
     }
 }
 
-/// Adds `-yes` to a command of Consul that asks.
+/// Adds `-yes` to a Consul command that prompts.
 pub(crate) fn with_flag(path: &str, command: Command) -> Command {
     if QUESTIONS.iter().any(|(known, ..)| *known == path) { Consent::augment_args(command) } else { command }
 }
 
-/// Asks the question of a command of Consul, if it has one and a user is there.
+/// Prompts for confirmation, if the Consul command has a prompt and runs on a terminal.
 pub(crate) fn ask_on_terminal(matches: &ArgMatches) -> Result<(), Failure> {
     match question(matches) {
         Some(question) if can_ask() => ask(&question),
@@ -85,7 +86,7 @@ fn question(mut matches: &ArgMatches) -> Option<String> {
     }
 }
 
-/// A question that goes to a file would look like a command that hangs.
+/// If the prompt were redirected to a file, the command would seem to hang.
 fn can_ask() -> bool {
     io::stdin().is_terminal() && io::stderr().is_terminal()
 }

@@ -14,9 +14,9 @@ pub(crate) struct Connect {
 
 #[derive(Debug, Subcommand)]
 enum ConnectCommand {
-    /// Manage the certificate authority
+    /// Manage the CA
     Ca(Box<connect_ca::Ca>),
-    // The help of a command with more than a line is that of its arguments.
+    // No doc comment: it would replace the longer help on the command's arguments.
     Envoy(Box<envoy::Envoy>),
 }
 

@@ -1,4 +1,4 @@
-//! `connect ca`: the certificate authority of the service mesh.
+//! `connect ca`: the CA of the service mesh.
 
 use clap::{Args, Subcommand};
 use serde_json::Value;
@@ -8,7 +8,7 @@ use crate::error::{CommandResult, Failure, Kind};
 use crate::input::file_text;
 use crate::output::{print_json, print_line};
 
-/// Manage the certificate authority
+/// Manage the CA
 #[derive(Debug, Args)]
 pub(crate) struct Ca {
     #[command(subcommand)]

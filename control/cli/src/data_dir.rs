@@ -10,7 +10,7 @@ use crate::confirm::Consent;
 use crate::error::{CommandResult, Failure, Kind};
 use crate::output::print_line;
 
-/// Work on the data folder of a stopped node
+/// Work on the data directory of a stopped node
 #[derive(Debug, Args)]
 pub(crate) struct DataDir {
     #[command(subcommand)]
@@ -21,7 +21,7 @@ pub(crate) struct DataDir {
 enum DataDirCommand {
     /// Convert the log so that Callboard 0.3.0 can read it
     Downgrade(Folder),
-    /// Discard a damaged log from the damage on; a single server loses those writes
+    /// Truncate a damaged log at the first damaged record; a single server loses those writes
     Truncate {
         #[command(flatten)]
         folder: Folder,
@@ -32,7 +32,7 @@ enum DataDirCommand {
 
 #[derive(Debug, Args)]
 struct Folder {
-    /// Path of the data folder
+    /// Path of the data directory
     folder: PathBuf,
 }
 
@@ -57,7 +57,7 @@ pub(crate) fn run(arguments: &DataDir) -> CommandResult {
     Ok(0)
 }
 
-/// The node could not read files that another user creates.
+/// Requires the directory's owner, because the node could not read files that another user creates.
 fn check_owner(folder: &Path) -> Result<(), Failure> {
     let missing = |error| Failure::caused_by(Kind::NotFound, format!("{} is no data folder", folder.display()), &error);
     let owner = std::fs::metadata(folder.join("lock")).map_err(missing)?.uid();

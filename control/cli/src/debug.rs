@@ -19,17 +19,17 @@ use crate::error::{CommandResult, Failure, Kind};
 use crate::output::{print_error, print_line, print_note};
 use crate::progress::{Progress, Unit};
 
-/// The largest captured log, in bytes.
+/// The maximum size of the captured log, in bytes.
 const LOG_MAX: usize = 32 << 20;
-/// The most captures of the metrics.
+/// The maximum number of captures of the metrics.
 const ROUNDS_MAX: u32 = 1000;
 
-/// What is captured.
+/// A kind of data to capture.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Capture {
     /// Settings and statistics of the agent
     Agent,
-    /// Data of the host
+    /// Host information
     Host,
     /// Cluster members
     Members,
@@ -51,7 +51,7 @@ pub(crate) struct Debug {
     /// Path of the archive without extension [default: consul-debug-TIMESTAMP]
     #[arg(long, value_name = "PATH")]
     output: Option<PathBuf>,
-    /// Capture only this; may be repeated
+    /// Capture only this kind of data; may be repeated
     #[arg(long, value_enum)]
     capture: Vec<Capture>,
     #[command(flatten)]

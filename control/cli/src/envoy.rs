@@ -13,15 +13,15 @@ use crate::error::{CommandResult, Failure, Kind};
 use crate::grpc_address::{self, GrpcAddress};
 use crate::output::print_json;
 
-/// The name of the cluster with the agent.
+/// The name of the Envoy cluster that points at the agent.
 const AGENT: &str = "local_agent";
 
 const DRAIN_TIME: &str = "--drain-time-s";
 
 /// Run Envoy as the proxy of a service in the mesh
 ///
-/// Envoy gets its listeners, upstreams, certificates and intentions from the agent, and changes as they change. The proxy has
-/// to be registered, for example by `connect { sidecar_service {} }` in the definition of the service.
+/// Envoy gets its listeners, upstreams, certificates and intentions from the agent, and follows their changes. The
+/// proxy has to be registered, for example by `connect { sidecar_service {} }` in the definition of the service.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -29,7 +29,7 @@ Examples:
   callboard connect envoy -sidecar-for web -- --log-level debug
   callboard connect envoy -sidecar-for web -bootstrap > envoy.json")]
 pub(crate) struct Envoy {
-    /// ID of the instance whose proxy this is
+    /// ID of the instance to be the proxy for
     #[arg(long, value_name = "ID", required_unless_present = "proxy_id", conflicts_with = "proxy_id")]
     sidecar_for: Option<String>,
     /// ID of the proxy's own registration
@@ -38,7 +38,7 @@ pub(crate) struct Envoy {
     /// Print the bootstrap file instead of starting Envoy
     #[arg(long)]
     bootstrap: bool,
-    /// Program to start
+    /// Envoy binary to start
     #[arg(long, value_name = "PATH", default_value = "envoy")]
     envoy_binary: PathBuf,
     /// Address of Envoy's admin page
@@ -47,13 +47,13 @@ pub(crate) struct Envoy {
     /// File for the access log of the admin page
     #[arg(long, value_name = "FILE", default_value = "/dev/null")]
     admin_access_log_path: String,
-    /// gRPC address of the agent [env: CONSUL_GRPC_ADDR] [default: that of the agent]
+    /// gRPC address of the agent [env: CONSUL_GRPC_ADDR] [default: the address that the agent reports]
     #[arg(long, value_name = "ADDRESS")]
     grpc_addr: Option<String>,
-    /// File with the authorities of the agent's certificate, if its gRPC port has TLS [env: CONSUL_GRPC_CACERT]
+    /// File with the CA certificates to verify the agent, if its gRPC port has TLS [env: CONSUL_GRPC_CACERT]
     #[arg(long, value_name = "FILE")]
     grpc_ca_file: Option<PathBuf>,
-    /// Node that the proxy is registered on [default: that of the agent]
+    /// Node that the proxy is registered on [default: the agent's node]
     #[arg(long, value_name = "NAME")]
     node_name: Option<String>,
     #[command(flatten)]
@@ -75,7 +75,8 @@ pub(crate) async fn run(envoy: Envoy) -> CommandResult {
         return Ok(0);
     }
     let mut command = Command::new(&envoy.envoy_binary);
-    // The token must not be in the list of processes, and nothing would remove a file, because Envoy replaces this process.
+    // Use a pipe: the token must not appear in the process list, and nothing would remove a file, because Envoy
+    // replaces this process.
     command.stdin(filled_pipe(&config.to_string())?).args(["--config-path", "/dev/fd/0", "--disable-hot-restart"]);
     if !envoy.arguments.iter().any(|argument| argument.starts_with(DRAIN_TIME)) {
         // Open connections follow changed intentions only after this time, by default 10 minutes.

@@ -1,6 +1,6 @@
 //! Errors of commands and their exit codes.
 //!
-//! Called as `consul`, the program exits with 1 for every error, like Consul's. Under its own name, the exit code tells
+//! Called as `consul`, the binary exits with 1 forevery error, like Consul's. Under its own name, the exit code tells
 //! the kind of error. Messages that scripts may match have Consul's wording.
 
 use callboard::http::ApiResponse as Answer;
@@ -28,7 +28,7 @@ pub enum Kind {
     Denied,
     /// Another client changed the object first or holds it.
     Conflict,
-    /// No agent answered.
+    /// No agent responded.
     Unreachable,
     /// The time limit was reached.
     TimedOut,
@@ -39,7 +39,7 @@ pub enum Kind {
 /// Which exit codes are used.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ExitCodes {
-    /// Consul's: the program was called as `consul`.
+    /// Consul's: the binary was called as `consul`.
     Consul,
     /// Callboard's own.
     Own,

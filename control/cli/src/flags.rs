@@ -19,7 +19,7 @@ pub(crate) enum Shape {
     /// Columns
     #[value(alias = "pretty")]
     Table,
-    /// Columns that are never cut
+    /// Columns, never truncated
     Wide,
     /// JSON
     Json,
@@ -36,7 +36,7 @@ pub(crate) struct ShapeFlag {
 }
 
 impl ShapeFlag {
-    /// Whether the answer is requested as data, not in columns.
+    /// Whether the response is requested as data, not in columns.
     pub(crate) fn is_data(&self) -> bool {
         matches!(self.shape, Shape::Json | Shape::Yaml)
     }
@@ -46,7 +46,7 @@ impl ShapeFlag {
         Terminal::of_stdout().unlimited_if(self.shape == Shape::Wide)
     }
 
-    /// Prints the answer as data.
+    /// Prints the response as data.
     ///
     /// # Errors
     /// If standard output cannot be written.
@@ -64,9 +64,9 @@ pub(crate) enum ListShape {
     /// Columns
     #[value(alias = "pretty")]
     Table,
-    /// All columns, never cut
+    /// All columns, never truncated
     Wide,
-    /// One name or id in each line
+    /// One name or id per line
     Name,
     /// JSON
     Json,

@@ -2,14 +2,14 @@
 //!
 //! Flags have one dash or two; `-flag=value` and `-flag value` are equal, and a value may begin with a dash; boolean
 //! flags can be written as `-flag=false`. Where a command accepts arbitrary text (a value, a command to run), nothing
-//! behind the first such word is converted; elsewhere, flags may follow.
+//! after the first such word is converted; elsewhere, flags may follow.
 
 use std::ffi::OsString;
 
 use callboard_proto::api::query::parse_bool;
 use clap::{Arg, ArgAction, Command};
 
-/// Converts the arguments behind the program's name.
+/// Converts the arguments after the binary's name.
 pub fn rewrite(root: &Command, arguments: Vec<OsString>) -> Vec<OsString> {
     let mut command = root;
     let mut written = Vec::new();

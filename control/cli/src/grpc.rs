@@ -1,4 +1,4 @@
-//! `grpc bootstrap`: the file with which gRPC applications find their services here.
+//! `grpc bootstrap`: the file with which gRPC applications find services in this registry.
 
 use std::path::PathBuf;
 
@@ -33,11 +33,11 @@ Examples:
   GRPC_XDS_BOOTSTRAP=grpc.json python3 app.py
   callboard grpc bootstrap -service web -zone eu-1a -client-token \"$TOKEN\" > grpc.json")]
 struct Bootstrap {
-    /// gRPC address of an agent or server, HOST:PORT; may be repeated, then later ones are used while earlier ones are down
-    /// [env: CONSUL_GRPC_ADDR] [default: that of the agent]
+    /// gRPC address of an agent or server, HOST:PORT; may be repeated to add fallbacks [env: CONSUL_GRPC_ADDR]
+    /// [default: the address that the agent reports]
     #[arg(long, value_name = "ADDRESS")]
     grpc_addr: Vec<String>,
-    /// File with the authorities of the agent's certificate, if its gRPC port has TLS
+    /// File with the CA certificates to verify the agent, if its gRPC port has TLS
     #[arg(long, value_name = "FILE")]
     grpc_ca_file: Option<PathBuf>,
     /// Service of the application, whose settings for calls apply
@@ -46,7 +46,7 @@ struct Bootstrap {
     /// Zone of the application; it prefers instances there
     #[arg(long)]
     zone: Option<String>,
-    /// Token that the application gets, with service:read for what it calls
+    /// Token for the application, with service:read on the services that it calls
     #[arg(long, value_name = "TOKEN")]
     client_token: Option<Secret>,
     /// ID of the application in the agent's log [default: the service, or `app`]

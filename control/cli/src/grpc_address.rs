@@ -1,4 +1,4 @@
-//! Where an agent serves xDS: the flag, the environment, or what the agent says about itself.
+//! Finds an agent's xDS address: from the flag, the environment, or the agent itself.
 
 use serde_json::Value;
 
@@ -15,7 +15,7 @@ pub(crate) struct GrpcAddress {
 }
 
 impl GrpcAddress {
-    /// Parses `HOST:PORT`, with `http://` or `https://` in front if wanted.
+    /// Parses `HOST:PORT`, with an optional `http://` or `https://`.
     fn parse(text: &str) -> Option<GrpcAddress> {
         let (tls, rest) = match text.split_once("://") {
             None => (false, text),
@@ -37,7 +37,7 @@ impl GrpcAddress {
     }
 }
 
-/// Finds the gRPC port: `given`, `CALLBOARD_GRPC_ADDR`, `CONSUL_GRPC_ADDR`, or what the agent has open.
+/// Finds the gRPC port: `given`, `CALLBOARD_GRPC_ADDR`, `CONSUL_GRPC_ADDR`, or the port that the agent reports.
 pub(crate) async fn find(api: &Api, given: Option<&str>) -> Result<GrpcAddress, Failure> {
     let variable = || ["CALLBOARD_GRPC_ADDR", "CONSUL_GRPC_ADDR"].iter().find_map(|name| std::env::var(name).ok());
     let set = given.map(str::to_owned).or_else(variable).filter(|text| !text.is_empty());

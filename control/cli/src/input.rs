@@ -4,10 +4,10 @@ use callboard_node::text::encoding::decode;
 
 use crate::error::{Failure, Kind};
 
-/// The largest accepted input, in bytes.
+/// The maximum size of the input, in bytes.
 const INPUT_MAX: u64 = 64 << 20;
 
-/// The data that an argument stands for: `@FILE` the file, `-` standard input, anything else itself.
+/// Resolves an argument: `@FILE` reads the file, `-` reads standard input, and anything else is literal.
 pub(crate) fn data(word: &str) -> Result<Vec<u8>, Failure> {
     match word.strip_prefix('@') {
         Some(path) => read_file(path),

@@ -1,7 +1,7 @@
 //! Parses a command line, and turns the result of its command into an exit code.
 //!
-//! Called as `consul`, or with `consul` as the first word, the binary ends with Consul's exit codes; the commands are
-//! the same.
+//! Called as `consul`, or with `consul` as the first word, the binary uses Consul's exit codes; the commands are the
+//! same.
 
 use std::ffi::{OsStr, OsString};
 use std::path::Path;
@@ -46,7 +46,7 @@ impl Invocation {
         }
     }
 
-    /// Runs the command, which is one of this crate.
+    /// Runs the command, which must be defined in this crate.
     #[must_use]
     pub fn run(self) -> ExitCode {
         self.exit_codes.report(command::run(&self.matches, self.definition, self.exit_codes))

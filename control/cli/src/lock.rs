@@ -31,7 +31,7 @@ pub(crate) struct Lock {
     /// Name of the session
     #[arg(long)]
     name: Option<String>,
-    /// Longest wait for the lock, for example 30s; 0 waits for ever
+    /// Maximum wait for the lock, for example 30s; 0 waits forever
     #[arg(long, value_name = "TIME", default_value = "0s", alias = "try")]
     timeout: String,
     /// Time until the lock is free if this process dies
@@ -129,7 +129,7 @@ pub(crate) async fn run(lock: Lock) -> CommandResult {
             _ = interrupt.recv() => None,
         };
         program.end().await?;
-        // A lock that was told to end did what it should, as with Consul.
+        // Stopping on a signal counts as success, as in Consul.
         failure.map_or(Ok(0), Err)
     };
     let ended = ended.await;
@@ -156,7 +156,7 @@ async fn take(client: &Client, lock: &Lock, name: String, ttl: Duration) -> Resu
     Ok(Held::Among(Box::new(permit)))
 }
 
-/// Waits for ever if the time is zero.
+/// Waits forever if the time is zero.
 async fn pause(time: Duration) {
     match time.is_zero() {
         true => std::future::pending().await,

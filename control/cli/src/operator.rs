@@ -22,7 +22,7 @@ enum OperatorCommand {
     Raft(Raft),
     /// Manage autopilot, which adds and removes servers automatically
     Autopilot(Autopilot),
-    /// Show how much is registered
+    /// Show usage counts of the registry
     Usage(Usage),
 }
 
@@ -103,10 +103,10 @@ struct SetConfig {
     /// Remove failed servers when a new one joins
     #[arg(long, value_name = "BOOL")]
     cleanup_dead_servers: Option<bool>,
-    /// Longest time without contact to the leader for a healthy server, for example 200ms
+    /// Maximum time without contact to the leader for a healthy server, for example 200ms
     #[arg(long, value_name = "TIME")]
     last_contact_threshold: Option<String>,
-    /// Largest number of missing log entries for a healthy server
+    /// Maximum number of missing log entries for a healthy server
     #[arg(long, value_name = "ENTRIES")]
     max_trailing_logs: Option<u64>,
     /// Never remove servers below this number
@@ -193,7 +193,7 @@ async fn list_peers(flags: Peers) -> CommandResult {
     Ok(0)
 }
 
-/// What `list-peers -detailed` adds.
+/// The additional columns of `list-peers -detailed`.
 #[derive(Default)]
 struct Details {
     members: Vec<Value>,

@@ -74,7 +74,7 @@ pub(crate) fn pretty(value: &impl Serialize) -> Result<String, Failure> {
 
 /// Writes a message to standard error.
 pub fn print_note(text: impl AsRef<str>) {
-    // If its reader is gone, there is no place left to report that.
+    // If standard error is closed, there is nowhere to report the failure.
     let _ = writeln!(io::stderr(), "{}", printable::lines(text.as_ref()));
 }
 

@@ -1,4 +1,4 @@
-//! What needs an operator's attention, with its remedy.
+//! Problems that need an operator's attention, with their remedies.
 
 use serde::Serialize;
 
@@ -24,7 +24,7 @@ pub(crate) enum Area {
     Calls,
     /// The certificate of the contacted node.
     Tls,
-    /// The authority of the service mesh.
+    /// The CA of the service mesh.
     Mesh,
 }
 
@@ -34,7 +34,7 @@ pub(crate) enum Area {
 pub(crate) struct Problem {
     pub(crate) severity: Severity,
     pub(crate) area: Area,
-    /// What has the problem: `service web`, for example.
+    /// The affected object: `service web`, for example.
     pub(crate) subject: String,
     pub(crate) text: String,
     /// What to do.

@@ -23,7 +23,7 @@ pub(crate) struct Progress {
     what: &'static str,
     total: Option<u64>,
     done: u64,
-    // Without a terminal: the tenths that were printed.
+    // Without a terminal: how many steps of 10 % have been printed.
     printed: Option<u64>,
 }
 

@@ -44,7 +44,7 @@ struct Create {
     /// Name of the session
     #[arg(long)]
     name: Option<String>,
-    /// Node of the session [default: that of the agent]
+    /// Node of the session [default: the agent's node]
     #[arg(long)]
     node: Option<String>,
     /// Time to live without a renewal, 10s to 24h [default: unlimited]

@@ -1,4 +1,4 @@
-//! Reads for reports, which go on when one of them is refused or fails.
+//! Reads for reports. A report continues when a read is denied or fails.
 
 use std::time::Duration;
 
@@ -13,19 +13,19 @@ use crate::error::{Failure, Kind};
 /// The time limit of one read. A node without a leader takes a few seconds to say so.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// What came of a read.
+/// The result of a read.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Sight<T> {
-    /// The answer. `is_filtered`: rows are missing that the token may not read.
+    /// The response. `is_filtered`: rows are missing that the token may not read.
     Seen { value: T, is_filtered: bool },
     /// The token lacks a permission, which the message names.
     Denied(String),
-    /// There is no answer, for another reason.
+    /// There is no response, for another reason.
     Failed(String),
 }
 
 impl<T> Sight<T> {
-    /// The answer, if there is one.
+    /// The response, if there is one.
     pub(crate) fn value(&self) -> Option<&T> {
         match self {
             Sight::Seen { value, .. } => Some(value),
@@ -33,7 +33,7 @@ impl<T> Sight<T> {
         }
     }
 
-    /// The answer, to change it.
+    /// The response, mutably.
     pub(crate) fn value_mut(&mut self) -> Option<&mut T> {
         match self {
             Sight::Seen { value, .. } => Some(value),
@@ -43,7 +43,7 @@ impl<T> Sight<T> {
 }
 
 impl Api {
-    /// Reads what the agent knows, also while there is no leader.
+    /// Reads the agent's own view, which works without a leader.
     ///
     /// # Errors
     /// Only if the agent cannot be reached.
@@ -51,7 +51,7 @@ impl Api {
         Ok(self.look_with_status(target).await?.0)
     }
 
-    /// As [`Self::look`], for a route that Consul and earlier releases lack; none from those.
+    /// As [`Self::look`], for a route that Consul and earlier releases lack; `None` if the route is unknown.
     ///
     /// # Errors
     /// Only if the agent cannot be reached.
@@ -77,7 +77,7 @@ impl Api {
         };
         let text = || String::from_utf8_lossy(&answer.body).trim().to_owned();
         let seen = match answer.status {
-            // The health of servers has the status 429 if one is unhealthy.
+            // The server health route responds with 429 if a server is unhealthy.
             status if status.is_success() || status == StatusCode::TOO_MANY_REQUESTS => match decode("", &answer) {
                 Ok(value) => Sight::Seen { value, is_filtered: answer.header(FILTERED_BY_ACLS) == Some("true") },
                 Err(failure) => Sight::Failed(failure.causes.join(": ")),

@@ -5,7 +5,7 @@ pub(crate) fn success_rate(rate: f64, error_share: f64) -> Option<String> {
     match error_share {
         ..=0.0 => (rate > 0.0).then(|| "100%".to_owned()),
         1.0.. => Some("0%".to_owned()),
-        // The addend makes up for binary fractions: 1 - 0.07 is below 0.93.
+        // The epsilon compensates for floating-point error: 1 - 0.07 is below 0.93.
         _ => Some(format!("{:.1}%", ((1.0 - error_share) * 1000.0 + 1e-6).floor().min(999.0) / 10.0)),
     }
 }

@@ -12,11 +12,11 @@ const COLUMN_MIN: usize = 8;
 /// How a text is emphasized.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Tone {
-    /// Not at all.
+    /// No emphasis.
     Plain,
     /// A heading.
     Strong,
-    /// In order.
+    /// Healthy.
     Good,
     /// Needs attention.
     Warning,
@@ -46,16 +46,16 @@ impl<T: Into<String>> From<T> for Cell {
     }
 }
 
-/// What standard output can show.
+/// The capabilities of standard output.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Terminal {
-    /// The characters in a line; none if lines may have any length.
+    /// The width in characters; `None` if unlimited.
     width: Option<usize>,
     colour: bool,
 }
 
 impl Terminal {
-    /// Asks standard output. `NO_COLOR` (no-color.org) and `TERM=dumb` turn colour off.
+    /// Inspects standard output. `NO_COLOR` (no-color.org) and `TERM=dumb` turn colour off.
     pub(crate) fn of_stdout() -> Self {
         let out = io::stdout();
         if !out.is_terminal() {
@@ -140,7 +140,7 @@ impl Terminal {
     }
 }
 
-/// Breaks a text between words, and words that are too long anywhere.
+/// Breaks a text between words, and within words that are too long.
 fn broken(text: &str, width: usize) -> Vec<String> {
     let mut lines = vec![String::new()];
     for word in text.split(' ') {

@@ -1,5 +1,4 @@
-//! `callboard tls`: creates a certificate authority and certificates for agents, in files with the names that Consul
-//! uses.
+//! `callboard tls`: creates a CA and certificates for agents, in files with the names that Consul uses.
 //!
 //! Existing files are never overwritten. Private keys are readable by their owner only.
 
@@ -16,13 +15,13 @@ use time::OffsetDateTime;
 use crate::error::{CommandResult, Failure, Kind};
 use crate::output::print_line;
 
-/// The most numbered certificates of one kind in a folder.
+/// The maximum number of numbered certificates of one kind in a directory.
 const NUMBER_MAX: u32 = 10_000;
 
-/// Create a certificate authority and certificates for agents
+/// Create a CA and certificates for agents
 #[derive(Debug, Subcommand)]
 pub(crate) enum Tls {
-    /// Manage the certificate authority
+    /// Manage the CA
     #[command(subcommand)]
     Ca(Ca),
     /// Manage certificates
@@ -30,21 +29,21 @@ pub(crate) enum Tls {
     Cert(Cert),
 }
 
-/// Manage the certificate authority
+/// Manage the CA
 #[derive(Debug, Subcommand)]
 pub(crate) enum Ca {
-    /// Create a certificate authority: two files in the current folder
+    /// Create a CA: two files in the current directory
     Create(CaCreate),
 }
 
 /// Manage certificates
 #[derive(Debug, Subcommand)]
 pub(crate) enum Cert {
-    /// Create a certificate: two files in the current folder
+    /// Create a certificate: two files in the current directory
     Create(Box<CertCreate>),
 }
 
-/// Create a certificate authority
+/// Create a CA
 #[derive(Debug, Args)]
 pub(crate) struct CaCreate {
     /// DNS domain
@@ -53,10 +52,10 @@ pub(crate) struct CaCreate {
     /// Lifetime in days
     #[arg(long, default_value_t = 1825, value_parser = clap::value_parser!(u32).range(1..=36_500))]
     days: u32,
-    /// Common name of the authority
+    /// Common name of the CA
     #[arg(long = "common-name", default_value = "Callboard Agent CA")]
     common_name: String,
-    /// Restrict the authority to the domain and localhost
+    /// Restrict the CA to the domain and localhost
     #[arg(long = "name-constraint", default_value_t = false, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     name_constraint: bool,
     /// Allow this domain too, with -name-constraint; may be repeated
@@ -71,16 +70,16 @@ pub(crate) struct CertCreate {
     /// Create a certificate for a server
     #[arg(long)]
     server: bool,
-    /// Create a certificate for an agent that is not a server
+    /// Create a certificate for a client agent
     #[arg(long)]
     client: bool,
     /// Create a certificate for a user of the command line
     #[arg(long)]
     cli: bool,
-    /// Certificate of the authority [default: <domain>-agent-ca.pem]
+    /// Certificate of the CA [default: <domain>-agent-ca.pem]
     #[arg(long)]
     ca: Option<PathBuf>,
-    /// Private key of the authority [default: <domain>-agent-ca-key.pem]
+    /// Private key of the CA [default: <domain>-agent-ca-key.pem]
     #[arg(long)]
     key: Option<PathBuf>,
     /// Lifetime in days
@@ -101,7 +100,7 @@ pub(crate) struct CertCreate {
     /// Additional IP address; may be repeated
     #[arg(long = "additional-ipaddress")]
     additional_ipaddress: Vec<IpAddr>,
-    /// URL of the authority's revocation list, to store in the certificate
+    /// URL of the CA's revocation list, to store in the certificate
     #[arg(long = "crl-url", value_name = "URL")]
     crl_url: Option<String>,
 }

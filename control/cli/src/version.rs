@@ -1,4 +1,4 @@
-//! `version`: the version of this program and of the Consul API it supports.
+//! `version`: the version of this binary and of the Consul API it supports.
 
 use callboard_cluster::identity::VERSION;
 use clap::Args;
@@ -8,7 +8,7 @@ use crate::error::{CommandResult, ExitCodes};
 use crate::flags::ShapeFlag;
 use crate::output::print_line;
 
-/// Print the version of this program and of the Consul API it supports
+/// Print the version of this binary and of the Consul API it supports
 #[derive(Debug, Args)]
 pub(crate) struct Version {
     #[command(flatten)]

@@ -19,7 +19,7 @@ use crate::error::{CommandResult, Failure, Kind};
 use crate::flags::{ShellFlag, listen};
 use crate::output::{print_error, print_json, print_note};
 
-/// The timeout of a blocking query without a wait time: five minutes and a sixteenth, plus some time for the answer.
+/// The timeout of a blocking query without a wait time: five minutes and a sixteenth, plus some time for the response.
 const PATIENCE: Duration = Duration::from_secs(330);
 
 /// Watch for changes, and print them or run a command
@@ -103,7 +103,8 @@ async fn poll(api: &Api, kind: Type, target: &Target, index: u64) -> Result<Foun
     found.map_err(|error| Failure::caused_by(Kind::Failed, format!("{doing}: unexpected response"), &error))
 }
 
-/// Runs the command with the result. A failure ends the watch. A command that runs when the watch is told to end goes on.
+/// Runs the command with the result. A failure ends the watch. A running command is not interrupted when the watch
+/// stops.
 async fn run_handler(program: &[String], by_shell: bool, found: &Found) -> Result<(), Failure> {
     let failed = |error: &dyn std::error::Error| Failure::caused_by(Kind::Failed, "Error executing handler", error);
     let mut command = child_process::command(program, by_shell)?;

@@ -1,6 +1,6 @@
 //! Keeps a node out of elections while it may have forgotten a promise.
 //!
-//! A node that answers a leader promises to elect no other during the lease; a restart forgets that. A node that
+//! A node that responds to a leader promises to elect no other during the lease; a restart forgets that. A node that
 //! acknowledges entries promises to elect no candidate without them; a damaged log forgets that.
 
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use crate::types::{LogId, Types};
 
 pub(crate) struct Abstention {
-    /// When a lease ends that this node may have granted before its start.
+    /// The expiry of any lease that this node may have granted before it started.
     lease_end: Instant,
     repairing: AtomicBool,
 }
@@ -38,9 +38,9 @@ impl Abstention {
 
     /// Whether the repair is complete once this node has accepted a request.
     ///
-    /// A request continues after all that the leader believes this node to have. If it also reaches a committed entry of
-    /// the leader's own term, the log has every entry that was committed with the help of this node. Requests that were
-    /// made before this node started prove nothing; their time limit is at most a lease.
+    /// An append request starts after the last entry that the leader believes this node to have. If it also reaches a
+    /// committed entry of the leader's own term, the log has every entry that was committed with the help of this node.
+    /// Requests that were made before this node started prove nothing; their time limit is at most a lease.
     pub(crate) fn is_repaired_by(&self, request: &AppendEntriesRequest<Types>) -> bool {
         let end = request.prev_log_id.next_index() + request.entries.len() as u64;
         let is_reached = |committed: LogId| committed.leader_id == request.vote.leader_id && committed.index < end;

@@ -8,7 +8,7 @@ use std::sync::OnceLock;
 pub enum Bug {
     /// Entries are acknowledged without a sync.
     LostSync,
-    /// A node that believes it leads answers reads without a barrier.
+    /// A node that believes it leads serves reads without a barrier.
     StaleRead,
     /// A write whose response was lost is repeated although the log shows it.
     AppliedTwice,
@@ -16,7 +16,7 @@ pub enum Bug {
     LostWakeUp,
     /// A new leader keeps the timers of sessions that it had as a follower.
     EarlyExpiry,
-    /// A membership change counts as stored by servers that do not answer, so the next one begins before it is.
+    /// A membership change counts as stored by servers that do not respond, so the next one begins too early.
     OverlappingChanges,
     /// The vote is not stored.
     ForgottenVote,
@@ -39,7 +39,7 @@ impl Bug {
         Self::DeposedAcknowledgement,
     ];
 
-    /// Gives the process this bug, unless it has one.
+    /// Enables this bug for the process, unless a bug is already enabled.
     pub fn switch_on(self) {
         ON.get_or_init(|| self);
     }

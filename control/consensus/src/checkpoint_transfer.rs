@@ -78,7 +78,7 @@ impl CheckpointReceiver {
         unblock(folder, write).await.flatten().map_err(Error::ReceiveCheckpoint)
     }
 
-    /// Verifies the received bytes, replaces the state with them, and returns the answer for the leader.
+    /// Verifies the received bytes, replaces the state with them, and returns the response for the leader.
     ///
     /// # Errors
     /// When bytes are missing or damaged; the old state is then kept. When the engine has stopped.

@@ -1,6 +1,6 @@
-//! The data folder: its lock, its file names, and making a new name durable.
+//! The data directory: its lock, its file names, and making a new name durable.
 //!
-//! One process at a time may use a folder. The content of the files is not this module's concern.
+//! One process at a time may use a directory. The content of the files is not this module's concern.
 
 use std::ffi::OsStr;
 use std::fs::{self, File, OpenOptions, TryLockError};
@@ -11,15 +11,15 @@ use std::sync::Arc;
 use crate::error::Error;
 use crate::folder::{Folder, SystemFolder};
 
-/// The file that every folder with a log has.
+/// The file that every directory with a log has.
 pub(crate) const LOG: &str = "log.redb";
 /// The beginning of the names of checkpoints.
 pub(crate) const CHECKPOINT_PREFIX: &str = "state-";
 
-/// The folder for a log and checkpoints that were set aside.
+/// The directory for a log and checkpoints that were set aside.
 pub const OUTDATED: &str = "outdated";
 
-/// A folder locked by this process. Dropping it releases the lock.
+/// A directory locked by this process. Dropping it releases the lock.
 #[derive(Debug)]
 pub(crate) struct DataDir {
     path: PathBuf,
@@ -28,7 +28,7 @@ pub(crate) struct DataDir {
 }
 
 impl DataDir {
-    /// Creates the folder if needed and locks it.
+    /// Creates the directory if needed and locks it.
     pub(crate) fn open(path: &Path) -> Result<Self, Error> {
         let unusable = |source| Error::DataDir { path: path.to_owned(), source };
         fs::create_dir_all(path).map_err(unusable)?;
@@ -44,20 +44,20 @@ impl DataDir {
         Ok(Self { path: path.to_owned(), _lock: lock })
     }
 
-    /// Locks a folder in which a node has run.
+    /// Locks a directory in which a node has run.
     pub(crate) fn open_existing(path: &Path) -> Result<Self, Error> {
         fs::metadata(path.join("lock")).map_err(|source| Error::DataDir { path: path.to_owned(), source })?;
         Self::open(path)
     }
 
-    /// Whether the folder contains a log.
+    /// Whether the directory contains a log.
     pub(crate) fn has_log(path: &Path) -> bool {
         path.join(LOG).exists()
     }
 
     /// Deletes the log and the checkpoints.
     pub(crate) fn delete_log(&self) -> io::Result<()> {
-        // First, so that the rest does not count as a log if this is interrupted.
+        // Delete this file first, so that the others do not count as a log if this is interrupted.
         if Self::has_log(&self.path) {
             fs::remove_file(self.path.join(LOG))?;
             sync_dir(&self.path)?;
@@ -71,8 +71,8 @@ impl DataDir {
         sync_dir(&self.path)
     }
 
-    /// Moves the log and the checkpoints into a folder, in place of those that were moved there before, and returns it. The
-    /// node that starts next is a new one.
+    /// Moves the log and the checkpoints into a subdirectory, replacing its contents, and returns its path. The node
+    /// that starts next is a new one.
     pub(crate) fn set_aside(&self) -> io::Result<PathBuf> {
         let aside = self.path.join(OUTDATED);
         if aside.exists() {
@@ -102,7 +102,7 @@ impl DataDir {
     }
 }
 
-/// Whether a file belongs to a log of the present format. The text logs of an operator may begin alike.
+/// Whether a file belongs to a log of the current format. An operator's text logs may have the same name prefix.
 pub(crate) fn is_log_file(name: &str) -> bool {
     name.starts_with("log-") && [".wal", ".meta", ".wal.damaged", "-redb.new"].iter().any(|end| name.ends_with(end))
 }
@@ -112,7 +112,7 @@ fn is_of_log(name: &OsStr) -> bool {
     name == LOG || name.to_str().is_some_and(|name| is_log_file(name) || name.starts_with(CHECKPOINT_PREFIX))
 }
 
-/// Makes the file names in a folder durable: without it a renamed file may be missing after a power failure.
+/// Makes the file names in a directory durable: without it a renamed file may be missing after a power failure.
 fn sync_dir(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()
 }

@@ -11,25 +11,25 @@ use crate::status::Peer;
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// Another process uses this folder. Nothing was changed.
+    /// Another process uses this directory. Nothing was changed.
     #[error("data folder {path} is in use by another process")]
     DataDirLocked {
-        /// The folder.
+        /// The directory.
         path: PathBuf,
     },
-    /// The folder cannot be created, read or written.
+    /// The directory cannot be created, read or written.
     #[error("data folder {path} cannot be used")]
     DataDir {
-        /// The folder.
+        /// The directory.
         path: PathBuf,
-        /// The system's reason.
+        /// The I/O error.
         #[source]
         source: io::Error,
     },
     /// The log cannot be opened, read or converted. No entry was lost.
     #[error("the log in {path} cannot be opened")]
     ReadLog {
-        /// The folder.
+        /// The directory.
         path: PathBuf,
         /// The reason.
         #[source]
@@ -54,16 +54,16 @@ pub enum Error {
     /// The log is intact, but the state refuses an entry. Most likely a newer release wrote it. Nothing was changed.
     #[error("the log in {path} is intact but cannot be applied")]
     ApplyLog {
-        /// The folder.
+        /// The directory.
         path: PathBuf,
-        /// The state's reason.
+        /// The state machine's error.
         #[source]
         source: io::Error,
     },
-    /// The folder belongs to another node. An identity must never continue on the history of another disk.
+    /// The directory belongs to another node. An identity must never continue on the history of another disk.
     #[error("data folder {path} belongs to node {found:016x}, not {wanted:016x}")]
     NodeIdMismatch {
-        /// The folder.
+        /// The directory.
         path: PathBuf,
         /// The identity asked for.
         wanted: u64,
@@ -71,11 +71,11 @@ pub enum Error {
         found: u64,
     },
     /// No readable checkpoint covers the purged part of the log, so the state cannot be rebuilt. Damaged files were
-    /// renamed to `*.bad`. Restore the folder from a backup, or empty it and let the node join the cluster under a new
-    /// identity.
+    /// renamed to `*.bad`. Restore the directory from a backup, or empty it and let the node join the cluster under a
+    /// new identity.
     #[error("no readable checkpoint in {path}, and the log begins only after entry {purged}")]
     CheckpointsLost {
-        /// The folder.
+        /// The directory.
         path: PathBuf,
         /// The last log entry that is no longer in the log.
         purged: u64,
@@ -85,7 +85,7 @@ pub enum Error {
     RestoreCheckpoint {
         /// The file.
         path: PathBuf,
-        /// The state's reason.
+        /// The state machine's error.
         #[source]
         source: io::Error,
     },
@@ -104,10 +104,10 @@ pub enum Error {
     /// Leadership changed while the write was under way: it may or may not take effect.
     #[error("the leader changed during the write; its outcome is unknown")]
     OutcomeUnknown {
-        /// The present leader, as far as this node knows.
+        /// The current leader, as far as this node knows.
         leader: Option<Peer>,
     },
-    /// No quorum of voters answers. Nothing was accepted.
+    /// No quorum of voters responds. Nothing was accepted.
     #[error("no quorum of voters answers")]
     NoQuorum,
     /// The entry is longer than one entry may be. Nothing was accepted.
@@ -121,7 +121,7 @@ pub enum Error {
     /// Too many proposals are waiting. Nothing was accepted.
     #[error("no more than {max} {what} may wait at once")]
     Busy {
-        /// What is counted.
+        /// The resource whose limit was reached.
         what: &'static str,
         /// The bound that was hit.
         max: usize,
@@ -129,19 +129,19 @@ pub enum Error {
     /// A membership change was refused. The members are unchanged.
     #[error("membership change refused:  {reason}")]
     Membership {
-        /// Why.
+        /// The reason.
         reason: String,
     },
     /// The members of the cluster were not replaced.
     #[error("recovering the cluster: {reason}")]
     Recovery {
-        /// Why.
+        /// The reason.
         reason: String,
     },
     /// A message from another node could not be decoded. Nothing changed.
     #[error("malformed message from another node: {reason}")]
     Malformed {
-        /// What is wrong with it.
+        /// The decoding error.
         reason: String,
     },
     /// A checkpoint could not be written. No data is lost: the older checkpoints and the log are kept.
@@ -154,7 +154,7 @@ pub enum Error {
     /// further write will be acknowledged. The process should exit.
     #[error("consensus stopped: {reason}")]
     Fatal {
-        /// What stopped it.
+        /// The reason for the stop.
         reason: String,
     },
 }

@@ -7,9 +7,10 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{fs, io};
 
-/// A folder without subfolders. A change of its names may be lost in a power failure until [`Folder::sync`] returns.
+/// A directory without subdirectories. Creating, renaming or removing a file may be lost in a power failure until
+/// [`Folder::sync`] returns.
 pub trait Folder: Debug + Send + Sync + 'static {
-    /// The path by which messages name it.
+    /// The directory's path, for messages.
     fn path(&self) -> &Path;
     /// The names of its files.
     fn list(&self) -> io::Result<Vec<String>>;
@@ -17,14 +18,14 @@ pub trait Folder: Debug + Send + Sync + 'static {
     fn open(&self, name: &str) -> io::Result<Arc<dyn File>>;
     /// Creates or empties a file that only its owner can read.
     fn create(&self, name: &str) -> io::Result<Arc<dyn File>>;
-    /// Renames a file, in place of one with the new name.
+    /// Renames a file, replacing any file with the new name.
     fn rename(&self, from: &str, to: &str) -> io::Result<()>;
     /// Removes a name. An open file stays readable.
     fn remove(&self, name: &str) -> io::Result<()>;
-    /// Makes the names durable.
+    /// Makes the directory entries durable.
     fn sync(&self) -> io::Result<()>;
-    /// `None` if calls block, and therefore need a thread. Otherwise they return at once, and the next piece of work is
-    /// to wait for this time instead.
+    /// `None` if calls block, and therefore need a thread. Otherwise they return at once, and the caller waits for this
+    /// simulated latency before its next operation.
     fn latency(&self) -> Option<Duration> {
         None
     }
@@ -44,7 +45,7 @@ pub trait File: Debug + Send + Sync + 'static {
     fn sync(&self) -> io::Result<()>;
 }
 
-/// A folder of the operating system.
+/// A directory of the operating system.
 #[derive(Debug)]
 pub(crate) struct SystemFolder(pub(crate) PathBuf);
 
@@ -101,7 +102,7 @@ impl File for fs::File {
     }
 }
 
-/// Reads or writes a file in order. Several may use one file at once.
+/// Reads or writes a file sequentially. Several cursors may use one file at once.
 pub(crate) struct Cursor {
     pub(crate) file: Arc<dyn File>,
     pub(crate) offset: u64,
@@ -135,7 +136,7 @@ pub(crate) fn find(folder: &dyn Folder, name: &str) -> io::Result<Option<Arc<dyn
     }
 }
 
-/// Does work on the files of a folder without blocking the runtime; without a folder, at once.
+/// Does work on the files of a directory without blocking the runtime; without a directory, at once.
 pub(crate) async fn unblock<T: Send + 'static>(
     folder: Option<Arc<dyn Folder>>,
     work: impl FnOnce() -> T + Send + 'static,

@@ -1,7 +1,7 @@
 //! The replicated log of a control node: the only place that names openraft and redb.
 //!
 //! This package knows bytes, not the registry. The caller supplies a [`Machine`]; [`Raft::propose`] makes bytes durable
-//! on a quorum, passes them to the machine in log order, and returns the machine's answer.
+//! on a quorum, passes them to the machine in log order, and returns the machine's response.
 //!
 //! | Module | Responsible for |
 //! | --- | --- |
@@ -11,14 +11,14 @@
 //! | `state` | applies committed entries, restores and checkpoints the machine |
 //! | `log` | entries, vote and committed position: the newest in memory, all of them in append-only files |
 //! | `checkpoint` | checkpoint files: format, checksum, retention, which one a restart loads |
-//! | `data_dir` | the lock of the data folder and the file names in it |
+//! | `data_dir` | the lock of the data directory and the file names in it |
 //! | [`folder`] | access to files, which a simulation replaces |
 //! | [`offline`] | converts or truncates the log of a stopped node |
 //! | `abstention` | when a restarted or damaged node must not vote |
 //! | `timers` | heartbeats and election timeouts, only while they are needed |
 //! | `recover` | new members for a cluster that lost its majority |
 //! | `observer` | a node that keeps no log |
-//! | `published_status` | what others read of the status |
+//! | `published_status` | publishes the status to subscribers |
 //! | `quorum` | whether a leader is in contact with a quorum |
 //! | `maintenance` | the background task: publishes the status, takes checkpoints, purges the log |
 //! | [`transport`], `network`, `checkpoint_transfer` | messages and checkpoints between nodes, as bytes |

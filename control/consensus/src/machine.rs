@@ -22,18 +22,18 @@ pub struct Committed<'a> {
 
 /// The deterministic state that committed entries are applied to.
 pub trait Machine: Send + Sync + 'static {
-    /// Applies entries that were committed together, in log order, and returns one answer per entry, which goes to its
-    /// proposer.
+    /// Applies entries that were committed together, in log order, and returns one response per entry, which goes to
+    /// its proposer.
     ///
-    /// Called from one task only. The new state must be visible to readers before this returns, because the proposer is
-    /// answered right afterwards. Every node applies the same entries, so the result must depend only on the state and
-    /// the entries.
+    /// Called from one task only. The new state must be visible to readers before this returns, because the proposer
+    /// gets its response right afterwards. Every node applies the same entries, so the result must depend only on the
+    /// state and the entries.
     ///
     /// # Errors
     /// When this release cannot apply an entry that others can. The node then stops; the state is unchanged.
     fn apply(&mut self, entries: &[Committed<'_>]) -> io::Result<Vec<Vec<u8>>>;
 
-    /// Captures the present state in constant time; further entries may be applied while it is written. Two nodes that
+    /// Captures the current state in constant time; further entries may be applied while it is written. Two nodes that
     /// applied the same entries write the same bytes.
     fn checkpoint(&self) -> CheckpointWriter;
 

@@ -34,7 +34,7 @@ impl Checkpointer {
         Self { engine, one: Arc::default() }
     }
 
-    /// Writes a checkpoint of the present state and informs the engine, which may then purge the log.
+    /// Writes a checkpoint of the current state and informs the engine, which may then purge the log.
     pub(crate) async fn take(&self) -> Result<(), Error> {
         let _one = self.one.lock().await;
         let stopped = |fatal: openraft::errors::Fatal<_>| Error::Fatal { reason: fatal.to_string() };
@@ -54,7 +54,7 @@ impl Checkpointer {
     }
 }
 
-/// What the task needs.
+/// The state of the maintenance task.
 pub(crate) struct Maintenance {
     pub(crate) engine: Engine,
     pub(crate) checkpointer: Checkpointer,
@@ -87,8 +87,8 @@ impl Maintenance {
     pub(crate) async fn run(mut self) {
         let mut metrics = self.engine.metrics();
         let mut progress = Progress::default();
-        // The engine's lease is the longest election timeout. Answers that are late by less than another one are usual on
-        // a busy machine, and the lease already refuses writes and reads meanwhile.
+        // The engine's lease is the longest election timeout. Responses that are late by less than one more lease are
+        // usual on a busy machine, and the lease already refuses writes and reads meanwhile.
         let lease = self.options.election_max;
         let mut quorum = QuorumContact::new(lease, lease, Instant::now());
         loop {

@@ -107,7 +107,7 @@ impl Raft {
         changed.map(|_| ()).map_err(|error| self.refused(error))
     }
 
-    /// Waits for the right to make a change, and returns it with the present members. A leader that has removed itself
+    /// Waits for the right to make a change, and returns it with the current members. A leader that has removed itself
     /// leads for another moment, in which the engine must not get a further change.
     async fn turn(&self) -> Result<(MutexGuard<'_, ()>, openraft::Membership<u64, BasicNode>), Error> {
         let turn = tokio::time::timeout(CHANGE_WAIT_MAX, self.shared.changing.lock()).await;

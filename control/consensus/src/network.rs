@@ -99,7 +99,8 @@ impl RaftNetworkV2<Types> for Client {
     ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
         let is_purged = || rpc.prev_log_id.next_index() < self.log.purged().next_index();
         if self.append == Rpc::Append && rpc.entries.is_empty() && is_purged() {
-            // The engine may purge entries that a stream which it has given up is about to send. Only an error ends that one.
+            // The engine may purge entries that an abandoned replication stream is about to send. Only an error ends
+            // that stream.
             return Err(unreachable(&"the next entries were purged").into());
         }
         let within = if self.append == Rpc::Append { self.append_max } else { option.soft_ttl() };

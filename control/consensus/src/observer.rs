@@ -1,6 +1,7 @@
-//! A node that keeps no log. Members of the cluster tell it who leads, and which entries they have applied.
+//! A node that keeps no log. Members of the cluster tell it which node leads, and which entries they have applied.
 //!
-//! Its handle is that of every other node: it reports that it does not lead, and its status is what it was told.
+//! It uses the same handle type as any other node: it reports that it does not lead, and its status is what it was
+//! told.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -49,7 +50,8 @@ impl Raft {
         Ok(raft)
     }
 
-    /// On a node that keeps no log: replaces its status with what a member told. No effect on others, and after a stop.
+    /// On a node that keeps no log: replaces its status with a member's report. No effect on other nodes, or after a
+    /// stop.
     pub fn observed(&self, status: Status) {
         if let Some(observer) = &self.shared.observer
             && observer.status.borrow().role != Role::Stopped
@@ -58,7 +60,7 @@ impl Raft {
         }
     }
 
-    /// Whether a data folder contains a log.
+    /// Whether a data directory contains a log.
     #[must_use]
     pub fn has_log(data_dir: Option<&Path>) -> bool {
         data_dir.is_some_and(DataDir::has_log)
@@ -70,7 +72,7 @@ impl Raft {
         self.shared.observer.is_some()
     }
 
-    /// Deletes the log that a node has from the time when it kept one.
+    /// Deletes the log that remains from before the node became an observer.
     ///
     /// # Errors
     /// When a file cannot be deleted, or this node keeps a log.

@@ -1,4 +1,4 @@
-//! Work on the data folder of a stopped node. Every function blocks.
+//! Work on the data directory of a stopped node. Every function blocks.
 
 use std::io;
 use std::path::Path;
@@ -15,7 +15,7 @@ use crate::types::Meta;
 /// Converts the log to the format of release 0.3.0. Returns false if there is nothing to convert.
 ///
 /// # Errors
-/// When the folder is missing, in use or unusable, or its log is damaged. This release can still open it.
+/// When the directory is missing, in use or unusable, or its log is damaged. This release can still open it.
 pub fn downgrade(path: &Path) -> Result<bool, Error> {
     let Some((_lock, log, checkpoint)) = inspect(path)? else { return Ok(false) };
     let files = log.open(&checkpoint, Loss::Refused)?;
@@ -23,10 +23,10 @@ pub fn downgrade(path: &Path) -> Result<bool, Error> {
     Ok(true)
 }
 
-/// Lets a damaged log end before the damage, even if no other node has the rest. Returns false if there is no damage.
+/// Truncates a damaged log before the damage, even if no other node has the rest. Returns false if there is no damage.
 ///
 /// # Errors
-/// When the folder is missing, in use or unusable.
+/// When the directory is missing, in use or unusable.
 pub fn truncate(path: &Path) -> Result<bool, Error> {
     let Some((_lock, log, checkpoint)) = inspect(path)?.filter(|(_, log, _)| log.is_damaged()) else {
         return Ok(false);
@@ -34,7 +34,7 @@ pub fn truncate(path: &Path) -> Result<bool, Error> {
     log.open(&checkpoint, Loss::Accepted).map(|_| true)
 }
 
-/// Locks a folder and reads its log; `None` if it has none in the present format.
+/// Locks a directory and reads its log; `None` if it has none in the current format.
 fn inspect(path: &Path) -> Result<Option<(DataDir, Inspected, Meta)>, Error> {
     let unreadable = |source: io::Error| Error::ReadLog { path: path.to_owned(), source };
     let dir = DataDir::open_existing(path)?;

@@ -9,7 +9,7 @@ use std::time::Duration;
 use crate::folder::Folder;
 use crate::status::Peer;
 
-/// What to do when the data folder holds no log yet.
+/// What to do when the data directory holds no log yet.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Bootstrap {
     /// Start a cluster of one, which others may join later.
@@ -23,16 +23,16 @@ pub enum Bootstrap {
 /// The settings of one node.
 #[derive(Debug, Clone)]
 pub struct Options {
-    /// The folder of the log and the checkpoints. `None` keeps everything in memory, where it is lost when the process
-    /// ends.
+    /// The directory of the log and the checkpoints. `None` keeps everything in memory, where it is lost when the
+    /// process ends.
     pub data_dir: Option<PathBuf>,
     /// Files in place of those in `data_dir`, for a simulation.
     pub folder: Option<Arc<dyn Folder>>,
     /// The length from which the log continues in a new file. Space is freed by whole files, and deleting one of 8 MiB
     /// delays a write by a few milliseconds.
     pub segment_bytes: u64,
-    /// This node's identity. `None` uses the one stored in the data folder, or generates a random one and stores it. A
-    /// given identity that differs from the stored one is refused.
+    /// This node's identity. `None` uses the one stored in the data directory, or generates a random one and stores it.
+    /// A given identity that differs from the stored one is refused.
     pub node_id: Option<u64>,
     /// The address at which other nodes reach this one. Passed to the transport; this node never connects to it.
     pub address: String,
@@ -46,13 +46,14 @@ pub struct Options {
     /// The shortest time without a heartbeat after which a follower calls an election. Failover takes two to three
     /// times this: 0.8 s with the default on a local network.
     pub election_min: Duration,
-    /// The longest such time. Each follower draws a random value between the two, so that elections seldom collide.
+    /// The maximum election timeout. Each follower draws a random value between the two, so that elections seldom
+    /// collide.
     pub election_max: Duration,
-    /// The longest entry accepted, in bytes.
+    /// The maximum length of an entry, in bytes.
     pub entry_max: usize,
-    /// How many proposals may wait at once; further ones are refused as busy.
+    /// The maximum number of proposals that may wait at once; further ones are refused as busy.
     pub proposals_max: usize,
-    /// How many bytes of proposals may wait at once; further ones are refused as busy.
+    /// The maximum number of bytes of proposals that may wait at once; further ones are refused as busy.
     pub proposal_bytes_max: usize,
     /// How long a proposal may wait for a new leader that is still collecting its first acknowledgements.
     pub settle_max: Duration,

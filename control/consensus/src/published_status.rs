@@ -1,10 +1,10 @@
-//! Publishes the status of a node to everything that follows it.
+//! Publishes the status of a node to its subscribers.
 
 use tokio::sync::watch;
 
 use crate::status::{Leadership, Role, Status};
 
-/// What others read of the status of a node.
+/// The channels on which a node publishes its status.
 pub(crate) struct PublishedStatus {
     pub(crate) status: watch::Sender<Status>,
     /// The same value, but the progress of the log wakes no receiver.
@@ -21,7 +21,7 @@ impl PublishedStatus {
     /// Publishes what has changed.
     pub(crate) fn publish(&self, status: Status) {
         let leadership = status.leadership();
-        // First, so that it is never older than the status.
+        // Publish the leadership first, so that it is never older than the status.
         self.leadership.send_if_modified(|known| {
             let changed = *known != leadership;
             *known = leadership;

@@ -1,7 +1,7 @@
 //! Notices that a leader lost contact with a quorum of voters. Pure: the time is an argument.
 //!
-//! The engine refuses writes when its lease is over, but it still counts as leader until another one contacts it. Such a
-//! node must not appear as leader: `maintenance` reports it as a candidate until a quorum answers again.
+//! The engine refuses writes when its lease is over, but it still counts as leader until another one contacts it. Such
+//! a node must not appear as leader: `maintenance` reports it as a candidate until a quorum responds again.
 
 use std::time::Duration;
 
@@ -12,14 +12,14 @@ use crate::types::Metrics;
 
 /// The contact of a leader with its quorum.
 pub(crate) struct QuorumContact {
-    /// How long after its last answer a quorum still counts as present.
+    /// How long after its last response a quorum still counts as present.
     lease: Duration,
-    /// How long an overdue answer is awaited: a process that was paused finds every answer overdue when it goes on.
+    /// How long an overdue response is awaited: a process that was paused finds every response overdue when it resumes.
     grace: Duration,
     /// The term in which this node leads.
     term: Option<u64>,
     heard: Instant,
-    /// Since when the answer is overdue.
+    /// Since when the response is overdue.
     overdue: Option<Instant>,
     lost: bool,
 }
@@ -30,7 +30,7 @@ impl QuorumContact {
     }
 
     /// Returns whether the contact is lost. `leads` is the term in which this node leads other voters, and the time of
-    /// the last message that a quorum answered.
+    /// the last message that a quorum acknowledged.
     pub(crate) fn is_lost(&mut self, leads: Option<(u64, Option<Instant>)>, now: Instant) -> bool {
         let term = leads.map(|(term, _)| term);
         if term != self.term {
@@ -47,14 +47,14 @@ impl QuorumContact {
         self.lost
     }
 
-    /// When to ask again, if no answer arrives before.
+    /// When to check again, unless a response arrives first.
     pub(crate) fn next(&self) -> Option<Instant> {
         self.term.filter(|_| !self.lost)?;
         Some(self.overdue.map_or(self.heard + self.lease, |overdue| overdue + self.grace))
     }
 }
 
-/// The term in which this node leads other voters, and the time of the last message that a quorum answered.
+/// The term in which this node leads other voters, and the time of the last message that a quorum acknowledged.
 pub(crate) fn leads_others(metrics: &Metrics) -> Option<(u64, Option<Instant>)> {
     let others = metrics.membership_config.membership().get_joint_config().iter().flatten().any(|id| *id != metrics.id);
     let leads = metrics.state == openraft::ServerState::Leader && others;

@@ -47,17 +47,17 @@ pub(crate) const BYTES_UNIT: usize = 1024;
 /// How a read makes sure that this node still leads.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Barrier {
-    /// A quorum answered within the lease. No round trip while the leader is in contact; relies on clocks that run at
+    /// A quorum responded within the lease. No round trip while the leader is in contact; relies on clocks that run at
     /// about the same speed.
     Lease,
-    /// A quorum answers after the call. One round trip, shared by all waiting reads.
+    /// A quorum responds after the call. One round trip, shared by all waiting reads.
     Quorum,
 }
 
 /// The result of a proposal.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Proposed {
-    /// The machine's answer.
+    /// The machine's response.
     pub answer: Vec<u8>,
     /// The index of the entry in the log. The state of a node that has applied up to here includes its effect.
     pub log_index: u64,
@@ -86,7 +86,7 @@ pub(crate) struct Shared {
     pub(crate) proposal_bytes: Semaphore,
     pub(crate) checkpointer: Checkpointer,
     pub(crate) dir: Mutex<Option<DataDir>>,
-    /// Whether the log and the checkpoints are of no use any more.
+    /// Whether the log and the checkpoints are outdated.
     pub(crate) outdated: AtomicBool,
     /// Set on a node that keeps no log.
     pub(crate) observer: Option<PublishedStatus>,
@@ -105,7 +105,7 @@ impl Raft {
         *self.shared.engine.node_id()
     }
 
-    /// Makes bytes durable on a quorum, applies them, and returns the machine's answer and the index of the entry.
+    /// Makes bytes durable on a quorum, applies them, and returns the machine's response and the index of the entry.
     ///
     /// Dropping the future does not withdraw the proposal.
     ///
@@ -166,7 +166,7 @@ impl Raft {
         let (responder, written) = ProgressResponder::complete_only();
         let leader = LeaderId { term, node_id: self.node_id() };
         engine.write(data).responder(responder).with_leader(leader).await.map_err(RaftError::Fatal)?;
-        // Without an answer, the engine has stopped.
+        // Without a response, the engine has stopped.
         written
             .await
             .unwrap_or(Err(ClientWriteError::LogEntryDiscarded(ForwardToLeader::empty())))
@@ -192,21 +192,21 @@ impl Raft {
         }
     }
 
-    /// The last entry that this node has both applied and stored, 0 without a data folder. The log of this node has it in
-    /// future, too: applied entries are never removed from the end of a log.
+    /// The last entry that this node has both applied and stored, 0 without a data directory. The entry cannot be
+    /// truncated later: applied entries are never removed from the end of a log.
     #[must_use]
     pub fn kept_index(&self) -> u64 {
         self.shared.status.borrow().applied.min(self.shared.log.last_durable())
     }
 
-    /// The last entry that this node has stored, 0 without a data folder.
+    /// The last entry that this node has stored, 0 without a data directory.
     #[must_use]
     pub fn stored_index(&self) -> u64 {
         self.shared.log.last_durable()
     }
 
-    /// How long the present write to the log file has been running; zero between writes and without a data folder. On a disk
-    /// that hangs, it grows without an error.
+    /// How long the current write to the log file has been running; zero between writes and without a data directory.
+    /// On a disk that hangs, it grows without an error.
     #[must_use]
     pub fn write_time(&self) -> Duration {
         self.shared.log.write_time()
@@ -224,7 +224,7 @@ impl Raft {
         Arc::clone(&self.shared.options)
     }
 
-    /// The present status.
+    /// The current status.
     #[must_use]
     pub fn status(&self) -> Status {
         self.shared.status.borrow().clone()
@@ -256,14 +256,14 @@ impl Raft {
         self.shared.leadership.clone()
     }
 
-    /// How long a leader counts as such after a quorum last answered.
+    /// How long a leader keeps its lease after a quorum last responded.
     #[must_use]
     pub fn lease(&self) -> Duration {
         self.shared.options.election_max
     }
 
-    /// On a leader: the time since a quorum last answered; zero for the only voter. `None` on other nodes, and before the
-    /// first answer.
+    /// On a leader: the time since a quorum last responded; zero for the only voter. `None` on other nodes, and before
+    /// the first response.
     #[must_use]
     pub fn quorum_silence(&self) -> Option<Duration> {
         let metrics = self.shared.engine.metrics();
@@ -274,7 +274,7 @@ impl Raft {
         }
     }
 
-    /// The leader's view of the other members; empty when this node does not lead. It changes with every answer of a
+    /// The leader's view of the other members; empty when this node does not lead. It changes with every response of a
     /// member, so it can be read but not subscribed to.
     #[must_use]
     pub fn followers(&self) -> Vec<Follower> {
@@ -318,7 +318,7 @@ impl Raft {
         self.shared.engine.trigger().transfer_leader(to).await.map_err(|fatal| self.stopped(&fatal))
     }
 
-    /// Answers a message that another node's [`crate::Transport::call`] sent.
+    /// Handles a message that another node's [`crate::Transport::call`] sent.
     ///
     /// # Errors
     /// When the message cannot be decoded, or this node has stopped.
@@ -380,7 +380,7 @@ impl Raft {
         Ok(CheckpointReceiver::new(self.shared.engine.clone(), vote, incoming))
     }
 
-    /// Stops the node. When this returns, acknowledged writes are on disk and the data folder is unlocked.
+    /// Stops the node. When this returns, acknowledged writes are on disk and the data directory is unlocked.
     pub async fn shutdown(&self) {
         // An error means that the engine has already stopped.
         let _ = self.shared.engine.shutdown().await;
@@ -407,8 +407,8 @@ impl Raft {
         }
     }
 
-    /// Has [`Self::shutdown`] move the log and the checkpoints aside: they are older than what this node acknowledged, so it
-    /// must not vote with them again.
+    /// Makes [`Self::shutdown`] move the log and the checkpoints aside: they are older than what this node
+    /// acknowledged, so it must not vote with them again.
     pub fn discard_at_shutdown(&self) {
         self.shared.outdated.store(true, Ordering::Relaxed);
     }

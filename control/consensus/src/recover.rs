@@ -1,4 +1,5 @@
-//! Gives a cluster that lost its majority for good new members, in the data folder of a server that still has the log.
+//! Recovers a cluster that permanently lost its majority, by replacing the members in the data directory of a server
+//! that still has the log.
 //!
 //! Without a majority, nothing tells which of the last log entries were acknowledged, so all of them count. The result is a
 //! checkpoint of the whole state with the new members, as if a leader had sent it.
@@ -18,13 +19,13 @@ use crate::status::Peer;
 use crate::types::Membership;
 
 impl Raft {
-    /// Replaces the members of the cluster in a data folder that no process uses. `choose` receives the identity of this
-    /// node and the present members, and returns the new voters. Returns those. Do this in the folders of all new voters,
-    /// with the same result, before any of them starts.
+    /// Replaces the members of the cluster in a data directory that no process uses. `choose` receives the identity of
+    /// this node and the current members, and returns the new voters, which this function returns too. Do this in the
+    /// directories of all new voters, with the same result, before any of them starts.
     ///
     /// # Errors
-    /// [`Error::Recovery`] with the reason of `choose`, or when the folder belongs to no cluster; errors of
-    /// [`Raft::start`]. The folder then has its old members.
+    /// [`Error::Recovery`] with the reason of `choose`, or when the directory belongs to no cluster; errors of
+    /// [`Raft::start`]. The directory then has its old members.
     pub async fn recover(
         options: Options,
         machine: impl Machine,

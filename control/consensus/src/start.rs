@@ -1,4 +1,4 @@
-//! Starts a node from its data folder: lock, log, checkpoint, replay, engine, leadership, in this order.
+//! Starts a node from its data directory: lock, log, checkpoint, replay, engine, leadership, in this order.
 //!
 //! Each step may fail with an error that names the file concerned, before anything was changed.
 
@@ -39,7 +39,7 @@ const REPLAY_MAX: u64 = 1024;
 /// How long the start waits for a sole voter to lead. Only a very slow disk takes this long.
 const LEAD_MAX: Duration = Duration::from_secs(10);
 
-/// The content of the data folder.
+/// The content of the data directory.
 pub(crate) struct Opened {
     pub(crate) dir: Option<DataDir>,
     pub(crate) node_id: u64,
@@ -50,14 +50,14 @@ pub(crate) struct Opened {
 }
 
 impl Raft {
-    /// Starts a node: locks the data folder, restores the newest readable checkpoint and replays the log. When this
+    /// Starts a node: locks the data directory, restores the newest readable checkpoint and replays the log. When this
     /// node is the only voter, it leads before this returns.
     ///
     /// Without a `transport` the node can only be a cluster of one.
     ///
     /// # Errors
-    /// When the folder is in use or unusable, belongs to another node, or the state cannot be rebuilt from it. A failed
-    /// attempt loses no data.
+    /// When the directory is in use or unusable, belongs to another node, or the state cannot be rebuilt from it. A
+    /// failed attempt loses no data.
     pub async fn start(
         options: Options,
         machine: impl Machine,
@@ -78,16 +78,16 @@ async fn start(
     run(opened, options, config, transport, Part::Member).await
 }
 
-/// What a node does with the log.
+/// A node's part in the replication of the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Part {
-    /// It keeps the log, and may vote and lead.
+    /// The node keeps the log, and may vote and lead.
     Member,
-    /// It keeps none, and is told the status of the cluster.
+    /// The node keeps no log, and is told the status of the cluster.
     Observer,
 }
 
-/// Starts the engine and the background task after the folder has been read.
+/// Starts the engine and the background task after the directory has been read.
 pub(crate) async fn run(
     opened: Opened,
     options: Arc<Options>,
@@ -110,7 +110,7 @@ pub(crate) async fn run(
     let engine: Engine = match begun {
         Ok(engine) => engine,
         Err(error) => {
-            // The file is closed before the folder is unlocked, so that another attempt can follow at once.
+            // The file is closed before the directory is unlocked, so that another attempt can follow at once.
             log.close().await;
             return Err(error);
         }
@@ -139,7 +139,7 @@ pub(crate) async fn run(
             let timers = tokio::spawn(timers::run(engine.clone(), Arc::clone(&options), quiet.clone()));
             tokio::spawn(async move {
                 maintenance.run().await;
-                // Its handle would keep the engine running.
+                // The timer task's handle would keep the engine running.
                 timers.abort();
             });
             None
@@ -177,7 +177,7 @@ pub(crate) async fn run(
 async fn lead(engine: &Engine, raft: &Raft) -> Result<(), Error> {
     let stopped = |error: &dyn std::fmt::Display| Error::Fatal { reason: error.to_string() };
     if raft.is_repairing() {
-        // What is left of the log may be from the time when this node was alone.
+        // The truncated log may show an old membership in which this node was the only voter.
         return Ok(());
     }
     let options = &raft.options();
@@ -259,7 +259,7 @@ pub(crate) fn open_memory(options: &Options, machine: Box<dyn Machine>) -> Opene
     }
 }
 
-/// Opens the log and the checkpoints where the settings have them.
+/// Opens the log and the checkpoints at the configured location.
 pub(crate) async fn open(options: Arc<Options>, machine: Box<dyn Machine>) -> Result<Opened, Error> {
     let folder: Arc<dyn Folder> = match (&options.folder, &options.data_dir) {
         (Some(folder), _) => Arc::clone(folder),
@@ -270,7 +270,7 @@ pub(crate) async fn open(options: Arc<Options>, machine: Box<dyn Machine>) -> Re
     opened.map_err(|error| Error::Fatal { reason: error.to_string() })?
 }
 
-/// Opens a data folder. Blocks.
+/// Opens a data directory. Blocks.
 fn open_folder(folder: Arc<dyn Folder>, options: &Options, mut machine: Box<dyn Machine>) -> Result<Opened, Error> {
     let dir = options.data_dir.as_deref().map(DataDir::open).transpose()?;
     let path = folder.path().to_owned();
@@ -307,12 +307,12 @@ pub(crate) fn config(options: &Options) -> Result<Config, Error> {
     let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
     let config = Config {
         cluster_name: "callboard".to_owned(),
-        // `timers` sends the heartbeats. For the engine this is how long it waits for an answer.
+        // `timers` sends the heartbeats. For the engine this is how long it waits for a response.
         heartbeat_interval: millis(options.heartbeat.max(options.election_min / 5)),
         election_timeout_min: millis(options.election_min),
         election_timeout_max: millis(options.election_max),
         enable_pre_vote: Some(true),
-        // `timers` switches it on.
+        // `timers` switches the tick on when it is needed.
         enable_tick: false,
         // A follower with a damaged log needs entries again that it has acknowledged; see `abstention`.
         allow_log_reversion: Some(true),

@@ -1,6 +1,6 @@
 //! Feeds committed entries to the machine, and takes and restores its checkpoints, for the consensus engine.
 //!
-//! It groups entries into calls of [`Machine::apply`] and answers proposers after the machine has published the new
+//! It groups entries into calls of [`Machine::apply`] and responds to proposers after the machine has published the new
 //! state. `maintenance` decides when a checkpoint is taken, `checkpoint` where it is stored.
 
 use std::io;
@@ -76,12 +76,12 @@ impl State {
         &self.membership
     }
 
-    /// Returns a builder for a checkpoint of the present state.
+    /// Returns a builder for a checkpoint of the current state.
     pub(crate) fn freeze(&self) -> Builder {
         self.freeze_as(self.membership.clone())
     }
 
-    /// The same with another membership.
+    /// Like [`Self::freeze`], with another membership.
     pub(crate) fn freeze_as(&self, membership: Membership) -> Builder {
         Builder {
             meta: Meta { last_log_id: self.last, last_membership: membership },
@@ -96,8 +96,7 @@ impl State {
         self.announced = Some(snapshot);
     }
 
-    /// Applies entries in order and returns one answer per entry; entries that are not proposals get an
-    /// empty one.
+    /// Applies entries in order and returns one response per entry; entries that are not proposals get an empty one.
     pub(crate) fn apply_batch(&mut self, entries: &[Entry]) -> io::Result<Vec<Vec<u8>>> {
         let machine = self.machine.as_deref_mut().ok_or_else(|| io::Error::other("the state is being restored"))?;
         let mut proposals = Vec::with_capacity(entries.len());
@@ -113,7 +112,7 @@ impl State {
             true => long_work(|| machine.apply(&proposals)),
             false => machine.apply(&proposals),
         };
-        // The engine would wait forever for an answer from a task that panicked, so a panic becomes an error, which
+        // The engine would wait forever for a response from a task that panicked, so a panic becomes an error, which
         // stops it.
         let mut answers = match proposals.is_empty() {
             true => Vec::new(),
@@ -215,7 +214,7 @@ pub(crate) struct Builder {
     /// The engine requires a builder that is `Sync`, although it never shares it.
     state: Mutex<Option<CheckpointWriter>>,
     checkpoints: Arc<CheckpointStore>,
-    /// Written already.
+    /// A checkpoint that has already been written.
     finished: Option<Snapshot>,
 }
 

@@ -17,7 +17,7 @@ pub struct Peer {
     pub address: String,
 }
 
-/// The present role of a node.
+/// The current role of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Role {
     /// Receives entries but does not vote: the node is being added or removed.
@@ -94,7 +94,7 @@ pub struct Follower {
     pub matched: u64,
     /// The term of that entry.
     pub matched_term: u64,
-    /// Time since its last answer; `None` when it never answered.
+    /// Time since its last response; `None` when it never responded.
     pub silence: Option<Duration>,
 }
 
@@ -120,19 +120,19 @@ impl Status {
         self.last_log.max(self.applied)
     }
 
-    /// Whether this node decides alone. A leader that has removed itself still leads for a moment, and may see one voter that
-    /// is another node.
+    /// Whether this node is the only voter. A leader that has removed itself still leads for a moment, and may see one
+    /// voter that is another node.
     #[must_use]
     pub fn is_only_voter(&self) -> bool {
         matches!(&self.voters[..], [voter] if voter.id == self.node_id)
     }
 
-    /// The part about the leader.
+    /// The term, the role and the leader.
     pub(crate) fn leadership(&self) -> Leadership {
         Leadership { term: self.term, role: self.role, leader: self.leader.clone() }
     }
 
-    /// The status of a leader that lost contact with a quorum: it stands for election until a quorum answers again.
+    /// The status of a leader that lost contact with a quorum: it stands for election until a quorum responds again.
     pub(crate) fn without_quorum(self) -> Self {
         Self { role: Role::Candidate, leader: None, ready: false, ..self }
     }

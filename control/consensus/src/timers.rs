@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep_until};
 use crate::options::Options;
 use crate::state::Engine;
 
-/// Until when this node calls no election; clones share it.
+/// The time before which this node calls no election, shared by clones.
 #[derive(Clone)]
 pub(crate) struct QuietUntil(Arc<Mutex<Instant>>);
 

@@ -1,6 +1,6 @@
 //! The interface for messages between nodes, as bytes.
 //!
-//! A transport sends one request to one peer and returns the answer, or streams one checkpoint. The control node
+//! A transport sends one request to one peer and returns the response, or streams one checkpoint. The control node
 //! implements [`Transport`] over HTTP, and passes received messages to [`crate::Raft::answer`] and
 //! [`crate::Raft::receive_checkpoint`].
 
@@ -46,7 +46,7 @@ impl Rpc {
     }
 }
 
-/// A peer did not answer, or answered with an error. The message may have arrived all the same.
+/// A peer did not respond, or responded with an error. The message may have arrived all the same.
 #[derive(Debug, thiserror::Error)]
 #[error("peer unreachable: {0}")]
 pub struct Unreachable(pub String);
@@ -55,10 +55,10 @@ pub struct Unreachable(pub String);
 ///
 /// The transport must not retry a failed call; the engine repeats messages that are still needed.
 pub trait Transport: Send + Sync + 'static {
-    /// Sends a request and returns the answer, both opaque, giving up after `within`.
+    /// Sends a request and returns the response, both opaque, giving up after `within`.
     ///
     /// # Errors
-    /// When there is no successful answer in time.
+    /// When there is no successful response in time.
     fn call<'a>(
         &'a self,
         to: &'a Peer,
@@ -67,11 +67,11 @@ pub trait Transport: Send + Sync + 'static {
         within: Duration,
     ) -> BoxFuture<'a, Result<Vec<u8>, Unreachable>>;
 
-    /// Streams a checkpoint and returns the answer. `head` and the total length are sent first. Limit the time without
-    /// progress, not the total time, because states may be large. Dropping the future cancels the transfer.
+    /// Streams a checkpoint and returns the response. `head` and the total length are sent first. Limit the time
+    /// without progress, not the total time, because states may be large. Dropping the future cancels the transfer.
     ///
     /// # Errors
-    /// When the stream breaks or there is no successful answer.
+    /// When the stream breaks or there is no successful response.
     fn send_checkpoint<'a>(
         &'a self,
         to: &'a Peer,

@@ -1,5 +1,5 @@
-//! Builds the Debian packages of the control node and the sidecar, with static programs that run on every distribution, and
-//! the folders of which their container images are built.
+//! Builds the Debian packages of the control node and the sidecar, with static binaries that run on every distribution,
+//! and the directories from which their container images are built.
 
 mod programs;
 
@@ -11,34 +11,34 @@ use std::process::{Command, Stdio};
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::Parser;
 
-/// Build callboard.deb and callboard-sidecar.deb with static programs
+/// Build callboard.deb and callboard-sidecar.deb with static binaries
 #[derive(Debug, Parser)]
 #[command(name = "cargo debian")]
 struct Arguments {
-    /// Folder for the packages
+    /// Directory for the packages
     #[arg(long, value_name = "DIR", default_value = "target/debian")]
     out: PathBuf,
-    /// Take the programs of this folder instead of building them
+    /// Take the binaries from this directory instead of building them
     #[arg(long, value_name = "DIR")]
     programs: Option<PathBuf>,
-    /// Target to build for [default: that of this machine]
+    /// Target to build for [default: the host's target]
     #[arg(long, value_name = "TRIPLE")]
     target: Option<String>,
-    /// Deprecated, and without effect
+    /// Deprecated; has no effect
     #[arg(long = "no-profile", hide = true)]
     _no_profile: bool,
 }
 
-/// The folders with the programs.
+/// The directories with the binaries.
 struct Programs {
     packed: PathBuf,
-    /// Programs that run on this machine, to print their manual pages and completion scripts.
+    /// Binaries that run on this machine, to print their manual pages and completion scripts.
     native: PathBuf,
 }
 
 /// The content of a package.
 struct Package {
-    /// The name of the package, of its program and of its unit.
+    /// The name of the package, of its binary and of its unit.
     name: &'static str,
     about: &'static str,
     unit: &'static str,
@@ -46,7 +46,7 @@ struct Package {
     config: (&'static str, &'static str),
     /// The user of the service; empty if systemd makes one.
     user: &'static str,
-    /// What is deleted with `purge`.
+    /// The data that `purge` deletes.
     data: &'static str,
     /// The container file.
     container: &'static str,
@@ -99,7 +99,7 @@ fn main() -> Result<()> {
     Ok(())
 }
 
-/// Debian's name for the processor of a target.
+/// Debian's name for the architecture of a target.
 fn architecture_of(target: &str) -> Result<&str> {
     Ok(match target.split('-').next().unwrap_or_default() {
         "x86_64" => "amd64",
@@ -130,11 +130,11 @@ impl Package {
         let bytes = fs::read(&program).with_context(|| format!("reading {}", program.display()))?;
         write(&root, &format!("usr/bin/{}", self.name), &bytes, 0o755)?;
         let unit = self.unit.replace("/usr/local/bin/", "/usr/bin/");
-        // The first line is for those who copy the unit by hand.
+        // The first line is for operators who copy the unit by hand.
         let unit = unit.split_once('\n').map_or(&*unit, |(_, rest)| rest);
         write(&root, &format!("lib/systemd/system/{}.service", self.name), unit.as_bytes(), 0o644)?;
         let (config, text) = self.config;
-        // A user that systemd makes at each start is in no group that could own the file.
+        // A dynamic systemd user is in no group that could own the file.
         write(&root, config, text.as_bytes(), if self.user.is_empty() { 0o644 } else { 0o640 })?;
         let licence = format!("Licence: MIT or Apache-2.0\n\n{}", include_str!("../../../LICENSE-MIT"));
         write(&root, &format!("usr/share/doc/{}/copyright", self.name), licence.as_bytes(), 0o644)?;

@@ -45,7 +45,7 @@ fn flags<'a>(target: &str) -> Vec<&'a str> {
     if target == "x86_64-unknown-linux-gnu" {
         flags.extend(match glibc_minor() {
             Some(36..) => ["-C", "link-arg=-Wl,--icf=all,-z,pack-relative-relocs"],
-            // With an older C library, a program with packed relocations would crash at its start.
+            // With an older C library, a binary with packed relocations would crash at its start.
             _ => ["-C", "link-arg=-Wl,--icf=all"],
         });
     }

@@ -1,4 +1,4 @@
-//! Who asks: the kind of client, its zone, its service and its token.
+//! The identity of an xDS client: its kind, its zone, its service and its token.
 
 use callboard_cluster::acl::Secret;
 use tonic::metadata::MetadataMap;
@@ -12,7 +12,7 @@ pub(crate) struct Client {
     pub(crate) kind: ClientKind,
     /// Its ID; for Envoy the ID of its registration.
     pub(crate) id: String,
-    /// The node that a proxy is registered on, if it says so.
+    /// The node that a proxy is registered on, if the proxy names it.
     pub(crate) node_name: Option<String>,
     /// Its own service, whose settings for calls apply.
     pub(crate) service: String,

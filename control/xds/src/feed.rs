@@ -1,7 +1,7 @@
-//! The resources of called services, built once for all clients that need the same.
+//! The resources of called services, built once for all clients that need the same ones.
 //!
-//! The first stream that wakes after a change builds the new resources from the present state of the registry; the others
-//! find them. All resources of a service come from one state, so routes never name clusters that are not there.
+//! The first stream that wakes after a change builds the new resources from the current state of the registry; the
+//! others reuse them. All resources of a service come from one state, so routes never name clusters that are not there.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::net::{IpAddr, SocketAddr};
@@ -34,7 +34,7 @@ const ZONE: &str = "zone";
 /// The addresses of instances.
 type Addresses = HashSet<(IpAddr, u16)>;
 
-/// What distinguishes the resources of clients.
+/// The properties of a client that determine its resources.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct FeedKey {
     pub(crate) service: String,
@@ -86,7 +86,7 @@ impl Drop for Feed {
     fn drop(&mut self) {
         let Some(feeds) = self.feeds.upgrade() else { return };
         let mut feeds = feeds.lock();
-        // A successor may already have taken the name.
+        // A newer feed may already have replaced this one under the key.
         if feeds.get(&self.key).is_some_and(|feed| feed.strong_count() == 0) {
             feeds.remove(&self.key);
         }
@@ -110,9 +110,9 @@ pub(crate) struct Built {
     pub(crate) chain: Chain,
     pub(crate) listener: Option<Arc<Resource>>,
     pub(crate) routes: Option<Arc<Resource>>,
-    /// As messages, because each proxy adds its certificates.
+    /// The clusters, not encoded, because each proxy adds its certificates.
     pub(crate) clusters: Vec<ClusterMessage>,
-    /// The same, encoded.
+    /// The encoded clusters.
     pub(crate) encoded: Vec<Arc<Resource>>,
     pub(crate) endpoints: Vec<Arc<Resource>>,
     /// Whether any instance of a target is registered.
@@ -130,17 +130,17 @@ impl Built {
     }
 }
 
-/// What a feed is built from.
+/// The inputs of a feed.
 pub(crate) struct Source<'a> {
     pub(crate) cluster: &'a Cluster,
     pub(crate) datacenter: &'a Text,
 }
 
 impl Feed {
-    /// The resources in the present state. `None` if the config entries contradict each other, which writes prevent.
+    /// The resources in the current state. `None` if the config entries contradict each other, which writes prevent.
     pub(crate) fn read(&self, source: &Source<'_>) -> Option<Arc<Built>> {
         let mut built = self.built.lock();
-        // Read within the lock, so that the states follow one another.
+        // Read under the lock, so that an older state never replaces a newer one.
         let registry = source.cluster.registry();
         if let Some(built) = built.as_ref().filter(|built| built.age == self.age(&registry, &built.chain)) {
             return Some(built.clone());
@@ -225,7 +225,7 @@ impl Feed {
         };
         let (mut callable, mut listed) = (Vec::new(), Addresses::new());
         for (node, instance) in rows {
-            // Both clients need an IP address.
+            // Both gRPC and Envoy need an IP address.
             let address = if instance.address.is_empty() { &node.address } else { &instance.address };
             let Ok(address) = address.parse::<IpAddr>() else { continue };
             listed.insert((address, instance.port));
@@ -286,9 +286,9 @@ impl Feed {
 /// Removals of nearly all instances, by target.
 #[derive(Default)]
 struct Removals {
-    /// Clients keep the instances while these are checked.
+    /// Removals being verified; clients keep the instances meanwhile.
     checked: HashSet<String>,
-    /// To be passed on.
+    /// Verified removals, to be passed on.
     confirmed: HashSet<String>,
 }
 
@@ -303,8 +303,8 @@ fn weight(registry: &Registry, node: &Node, instance: &Instance, only_passing: b
     }
 }
 
-/// What a service's entries say about calls from one service to another: the caller's settings, or the defaults of the
-/// called service if the caller has none.
+/// The settings for calls from one service to another: the caller's settings, or the defaults of the called service if
+/// the caller has none.
 pub(crate) fn settings(registry: &Registry, caller: &str, service: &str) -> UpstreamConfig {
     let of = |name: &str| match registry.config(EntryKind::ServiceDefaults, name).map(|row| &*row.entry) {
         Some(ConfigEntry::Defaults(defaults)) => defaults.upstream_config.as_ref(),

@@ -14,7 +14,7 @@ pub(crate) struct IgnoredRules {
     count: Gauge,
 }
 
-/// Some of the rules, counted until it is dropped.
+/// A guard that counts a set of ignored rules until it is dropped.
 pub(crate) struct Held {
     all: Arc<IgnoredRules>,
     rules: Vec<String>,

@@ -1,11 +1,11 @@
 //! xDS: gRPC applications and Envoy get their services from this node without another library or proxy.
 //!
-//! A client opens one stream and names the resources that it wants; `stream` sends them, and again after each change. `feed`
-//! builds the resources of a service once for all clients that need the same, with `build`. `client` finds out who asks,
-//! `proxy` what an Envoy in the mesh needs, and `serve` has the ports. A client agent without a copy of the registry has a
-//! server answer (`relay`).
+//! A client opens one stream and names the resources that it wants; `stream` sends them, and again after each change.
+//! `feed` builds the resources of a service once for all clients that need the same ones, with `build`. `client`
+//! identifies the client, `proxy` builds what an Envoy in the mesh needs, and `serve` has the ports. A client agent
+//! without a copy of the registry forwards the streams to a server (`relay`).
 //!
-//! Only the aggregated stream with whole states is served, which all clients speak.
+//! Only the aggregated state-of-the-world stream is served, which all clients support.
 
 mod build;
 mod client;
@@ -44,7 +44,7 @@ pub struct Xds {
 }
 
 impl Xds {
-    /// The service of a node.
+    /// Creates the xDS service of a node.
     #[must_use]
     pub fn new(
         cluster: Cluster,

@@ -1,4 +1,4 @@
-//! What an Envoy in the mesh should have: the upstreams and the callers of its registration as a proxy.
+//! The resources for an Envoy in the mesh: the upstreams and the callers of its registration as a proxy.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -205,7 +205,7 @@ fn add_inbound(
     Ok(())
 }
 
-/// The port of the application: that of the proxy's settings, else that of its registration.
+/// The application's port: from the proxy's settings, or else from the application's registration.
 fn local_port(registry: &Registry, node: &Node, proxy: &ProxyRequest) -> u16 {
     let id: &str = if proxy.destination_service_id.is_empty() {
         &proxy.destination_service_name

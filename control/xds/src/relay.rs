@@ -1,4 +1,4 @@
-//! Between a client agent without a copy of the registry and a server: the agent passes the streams of its clients on.
+//! Relays xDS streams to a server, for a client agent that has no copy of the registry.
 //!
 //! When the server fails or does not respond, the stream ends; the client keeps its resources and opens another stream, which
 //! goes to another server.
@@ -15,7 +15,7 @@ use tracing::debug;
 
 use crate::Xds;
 
-/// The time without data before a server is asked whether it is there, and for its answer.
+/// The idle time before a keep-alive ping, and the timeout of that ping.
 const PING: Duration = Duration::from_secs(5);
 
 /// Passes a request of a client on to a server, and its response back.

@@ -1,4 +1,4 @@
-//! Whether an update that removes nearly all instances of a service is passed on at once.
+//! Decides whether an update that removes nearly all instances of a service is passed on at once.
 //!
 //! The registry may have been restored from an old snapshot or changed by mistake, while the instances still serve. By the
 //! SDK's default settings, the removed instances stay while some of them accept connections, for a limited time. Critical
@@ -21,8 +21,8 @@ pub(crate) fn missing(before: &[Backend], listed: &HashSet<(IpAddr, u16)>) -> Ve
     before.iter().filter(|backend| !listed.contains(&(backend.address, backend.port))).cloned().collect()
 }
 
-/// Whether the removed instances are so many that they are checked. New ones count against them, because replaced instances
-/// are not lost.
+/// Whether so many instances were removed that the removal must be verified. Added instances offset removed ones,
+/// because a replacement is not a loss.
 pub(crate) fn is_suspicious(before: &[Backend], after: &[Backend], missing: usize) -> bool {
     let rule = MassRemovalSettings::default();
     let known: HashSet<(IpAddr, u16)> = before.iter().map(|backend| (backend.address, backend.port)).collect();
@@ -32,7 +32,7 @@ pub(crate) fn is_suspicious(before: &[Backend], after: &[Backend], missing: usiz
     lost > 0 && (lost == before.len() || is_most)
 }
 
-/// Returns when none of the instances accepts connections, or after the longest time.
+/// Returns when none of the instances accepts connections, or after the maximum hold time.
 pub(crate) async fn gone(mut instances: Vec<SocketAddr>) {
     let MassRemovalSettings { hold, samples, connect_timeout, .. } = MassRemovalSettings::default();
     let all = async {
@@ -45,7 +45,7 @@ pub(crate) async fn gone(mut instances: Vec<SocketAddr>) {
             tokio::time::sleep(PAUSE).await;
         }
     };
-    // After the time, the registry is right.
+    // After the hold time, trust the registry.
     let _ = tokio::time::timeout(hold, all).await;
 }
 

@@ -1,4 +1,4 @@
-//! The gRPC ports: accepts connections and answers xDS streams on them.
+//! The gRPC ports: accepts connections and serves xDS streams on them.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -31,19 +31,20 @@ use crate::stream::{self, Responses};
 
 /// The path of the aggregated stream.
 const STREAM: &str = "/envoy.service.discovery.v3.AggregatedDiscoveryService/StreamAggregatedResources";
-/// The most connections; further ones wait.
+/// The maximum number of connections; further ones wait.
 const CONNECTIONS_MAX: usize = 16_384;
-/// The most streams of all connections. gRPC opens one for each called service, and they may share a connection.
+/// The maximum number of streams of all connections. gRPC opens one for each called service, and they may share a
+/// connection.
 const STREAMS_MAX: u32 = 131_072;
-/// How long a TLS handshake may take, and the first request after it. Connections without a request would take the place of
-/// clients.
+/// How long a TLS handshake may take, and the first request after it. Connections without a request would use up the
+/// connection limit.
 const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
-/// The time without data before a client is asked whether it is there, and for its answer.
+/// The idle time before a keep-alive ping, and the timeout of that ping.
 const PING_INTERVAL: Duration = Duration::from_secs(30);
 const PING_TIMEOUT: Duration = Duration::from_secs(20);
 /// The flow control window, in bytes. Requests are short.
 const WINDOW: u32 = 64 * 1024;
-/// The most bytes of responses that wait for a slow client.
+/// The maximum number of bytes of responses that wait for a slow client.
 const SEND_BUFFER_MAX: usize = 64 * 1024;
 /// The first size of the buffers of a stream, in bytes.
 const BUFFER_MIN: usize = 512;
@@ -160,12 +161,12 @@ async fn requests<S: AsyncRead + AsyncWrite + Send + Unpin + 'static>(xds: Arc<X
     }
 }
 
-/// Answers the streams that client agents pass on.
+/// Serves the streams that client agents pass on.
 pub fn answer_agents(xds: Arc<Xds>) -> StreamHandler {
     Box::new(move |request| Box::pin(answer(xds.clone(), request)))
 }
 
-/// Answers one request of a client.
+/// Serves one request of a client.
 async fn answer(xds: Arc<Xds>, request: Request<Incoming>) -> Response<Body> {
     if request.uri().path() != STREAM {
         let path = request.uri().path();

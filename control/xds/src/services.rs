@@ -1,4 +1,4 @@
-//! What a gRPC client should have: the resources of the services that it names.
+//! The resources for a gRPC client, by the services that it subscribes to.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,12 +16,12 @@ use crate::feed::{Built, Feed, FeedKey, Source, settings};
 use crate::message::{ResourceError, ResourceName, RpcStatus};
 use crate::view::{Kind, Names, View, Wanted};
 
-/// Builds the view of a gRPC client. Every service name is answered, also one that nobody has registered yet.
+/// Builds the view of a gRPC client. Every service name gets resources, even if the service is not registered yet.
 ///
 /// # Errors
 /// Names the missing permission if the client may see none of its services.
 pub(crate) fn view(xds: &Xds, client: &Client, names: &dyn Names) -> Result<View, Status> {
-    // A listener's name may have a port, which is that of the URL in the application.
+    // A listener's name may include the port from the application's target URL.
     let mut services: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     for name in names.of(Kind::Listener) {
         services.entry(without_port(name)).or_default().insert(name);
@@ -80,7 +80,7 @@ pub(crate) fn view(xds: &Xds, client: &Client, names: &dyn Names) -> Result<View
             }
         }
         built.encoded.iter().for_each(|cluster| wanted.add(Kind::Cluster, cluster.clone()));
-        // The registry knows no instance of a service that the client calls: it keeps what it has.
+        // If the registry knows no instance of the service, the client keeps the endpoints that it has.
         if built.is_known || !names.has_endpoints() {
             built.routes.iter().for_each(|routes| wanted.add(Kind::Routes, routes.clone()));
             built.endpoints.iter().for_each(|endpoints| wanted.add(Kind::Endpoints, endpoints.clone()));

@@ -1,7 +1,7 @@
-//! One stream of a client: what it wants, what it has, and what is due.
+//! The stream of one client: its subscriptions, its acknowledged resources, and the responses that are due.
 //!
-//! A response waits until those before it are acknowledged, so a slow client costs little and gets changes together. The order is
-//! the one in which nothing is used before it is there:
+//! A response waits until those before it are acknowledged, so a slow client costs little and gets changes together.
+//! Resources are sent in an order in which none is used before it has arrived:
 //!
 //! | Client | Order | A cluster that no route names any longer |
 //! | --- | --- | --- |
@@ -27,13 +27,13 @@ use crate::message::{DiscoveryRequest, DiscoveryResponse, ResourceError};
 use crate::view::{ByName, Kind, Names, Wanted};
 use crate::{Xds, services};
 
-/// Changes within this time arrive together, because one of a node concerns many services.
+/// Changes within this time are batched, because a change of one node affects many services.
 const GATHER: Duration = Duration::from_millis(50);
-/// The most names that a client may ask for, of all types together.
+/// The maximum number of names that a client may ask for, of all types together.
 const NAMES_MAX: usize = 8192;
 /// How long Envoy keeps a cluster after the routes that named it. Requests that already chose it still find it.
 const RETIRE: Duration = Duration::from_secs(5);
-/// How often the certificates of a proxy are looked at; they are replaced long before they expire.
+/// How often the certificates of a proxy are checked; they are replaced long before they expire.
 const CERTIFICATES: Duration = Duration::from_secs(30);
 /// How long a client that knows another registry's endpoints keeps them after the start of this node. Instances register
 /// again within that time.
@@ -42,7 +42,7 @@ const STARTING: Duration = Duration::from_secs(30);
 /// The responses of a stream.
 pub(crate) type Responses = Pin<Box<dyn Stream<Item = Result<DiscoveryResponse, Status>> + Send>>;
 
-/// What a client asked for and has, of one type.
+/// A client's subscription to one resource type, and the resources sent for it.
 #[derive(Default)]
 struct Interest {
     is_asked: bool,
@@ -77,11 +77,11 @@ pub(crate) struct ClientStream {
     requests: Streaming<DiscoveryRequest>,
     interests: Interests,
     wanted: Wanted,
-    /// Why names are not answered.
+    /// The errors for names that get no resource.
     errors: Vec<ResourceError>,
-    /// Held, so that the feeds stay.
+    /// Keeps the feeds alive.
     feeds: Vec<Arc<Feed>>,
-    /// Clusters that no route names any longer, with their endpoints, and when they go.
+    /// Clusters that no route names any longer, with their endpoints, and their removal time.
     retiring: BTreeMap<String, Retiring>,
     subscription: Option<Subscription>,
     _open: GaugeGuard,
@@ -154,7 +154,7 @@ impl ClientStream {
         }
     }
 
-    /// When the resources have to be looked at again without a change.
+    /// When to refresh the resources even without a change.
     fn next_tick(&self) -> Instant {
         let far = match self.client.as_ref().map(|client| client.kind) {
             Some(ClientKind::Envoy) => CERTIFICATES,
@@ -177,7 +177,7 @@ impl ClientStream {
         };
         let interest = &mut self.interests[kind as usize];
         if interest.is_asked && request.response_nonce != interest.nonce.to_string() && interest.nonce > 0 {
-            // It was sent before the last response arrived.
+            // Ignore a stale request, sent before the client received the last response.
             return Ok(());
         }
         interest.awaits_answer = false;
@@ -211,7 +211,7 @@ impl ClientStream {
         Ok(())
     }
 
-    /// Computes what the client should have in the present state.
+    /// Computes the resources that the client should have in the current state.
     async fn refresh(&mut self) -> Result<(), Status> {
         let Some(client) = &self.client else { return Ok(()) };
         let view = match client.kind {
@@ -262,7 +262,7 @@ impl ClientStream {
                 return Some(response);
             }
         }
-        // Envoy has everything: what was replaced can go.
+        // Envoy is up to date, so the replaced clusters can be retired.
         let until = Some(Instant::now() + RETIRE);
         self.retiring.values_mut().filter(|one| one.until.is_none()).for_each(|one| one.until = until);
         None

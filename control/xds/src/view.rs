@@ -1,4 +1,4 @@
-//! What a client should have, by type of resource, and what it asks for.
+//! The resources that a client should have, and the names that it requests, by resource type.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -49,10 +49,10 @@ impl Wanted {
     }
 }
 
-/// What a client should have in one state of the registry.
+/// The resources that a client should have in one state of the registry.
 pub(crate) struct View {
     pub(crate) wanted: Wanted,
-    /// Why names are not answered.
+    /// The errors for names that get no resource.
     pub(crate) errors: Vec<ResourceError>,
     pub(crate) feeds: Vec<Arc<Feed>>,
     /// Wakes when the view may have changed.

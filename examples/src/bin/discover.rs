@@ -1,6 +1,6 @@
 //! Watches a service: prints its instances, then every instance that is added, changed or removed.
 //!
-//! `cargo run --bin discover -- greeter` runs until Ctrl-C; with `--once` it prints the present instances and exits.
+//! `cargo run --bin discover -- greeter` runs until Ctrl-C; with `--once` it prints the current instances and exits.
 #![allow(clippy::print_stdout, reason = "an example prints what it does")]
 
 use std::error::Error;

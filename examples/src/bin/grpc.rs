@@ -60,7 +60,7 @@ impl GrpcServer {
         let listener = TcpListener::bind("0.0.0.0:0").await?;
         let port = listener.local_addr()?.port();
         let (_, health) = tonic_health::server::health_reporter();
-        // Counts the calls, for the drain and for the figures in the heartbeats.
+        // Counts the calls, for the drain and for the metrics in the heartbeats.
         let in_flight = InFlight::default();
         let stop = CancellationToken::new();
         let server = Server::builder().layer(FlightLayer::new(in_flight.clone())).add_service(health);

@@ -25,7 +25,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let service = client.http::<Empty<Bytes>>(&name, Policy::RoundRobin)?;
     let mut service = Timeout::new(service, Duration::from_secs(5));
 
-    // The first call waits for the registry's first answer; later calls never wait for the registry.
+    // The first call waits for the registry's first response; later calls never wait for the registry.
     for turn in 1..=5 {
         let request = Request::get("/hello").body(Empty::new())?;
         // The error contains the endpoints that were tried, and why each attempt failed.

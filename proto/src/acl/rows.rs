@@ -88,7 +88,7 @@ pub struct TokenRow {
     pub accessor: Text,
     /// The hash of its secret.
     pub secret: SecretHash,
-    /// A readable text.
+    /// A human-readable description.
     pub description: Text,
     /// The sources of its rights, in addition to its roles.
     pub sources: Sources,
@@ -117,7 +117,7 @@ pub struct PolicyRow {
     pub id: Text,
     /// Unique without regard to case.
     pub name: Text,
-    /// A readable text.
+    /// A human-readable description.
     pub description: Text,
     /// The rules as they were written, HCL or JSON.
     pub rules: Text,
@@ -138,7 +138,7 @@ pub struct RoleRow {
     pub id: Text,
     /// Unique without regard to case.
     pub name: Text,
-    /// A readable text.
+    /// A human-readable description.
     pub description: Text,
     /// The sources of its rights.
     pub sources: Sources,
@@ -157,9 +157,9 @@ pub struct AuthMethodRow {
     pub name: Text,
     /// `jwt`, `kubernetes`, …
     pub kind: Text,
-    /// A readable text.
+    /// A human-readable name.
     pub display_name: Text,
-    /// A readable text.
+    /// A human-readable description.
     pub description: Text,
     /// The maximum lifetime of a login; zero for no limit.
     pub token_ttl_max: Duration,
@@ -178,11 +178,11 @@ pub struct AuthMethodRow {
 pub struct BindingRuleRow {
     /// A UUID.
     pub id: Text,
-    /// A readable text.
+    /// A human-readable description.
     pub description: Text,
     /// The auth method that it applies to.
     pub auth_method: Text,
-    /// A filter on the claims of the login; empty for every login.
+    /// A filter on the claims of the login; empty forevery login.
     pub selector: Text,
     /// `service`, `node`, `role`, `policy` or `templated-policy`.
     pub bind_type: Text,

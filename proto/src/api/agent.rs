@@ -1,4 +1,4 @@
-//! `/v1/agent/…`: requests of applications to their local agent, and its answers.
+//! `/v1/agent/…`: requests of applications to their local agent, and its responses.
 
 use std::collections::BTreeMap;
 
@@ -45,13 +45,13 @@ pub struct ServiceRequest {
     /// Addresses by network.
     pub tagged_addresses: BTreeMap<String, AddressRequest>,
     #[serde(rename(serialize = "Meta", deserialize = "meta"), skip_serializing_if = "BTreeMap::is_empty")]
-    /// Free key-value pairs.
+    /// Arbitrary key-value metadata.
     pub meta: BTreeMap<String, String>,
     #[serde(rename(serialize = "Port", deserialize = "port"))]
     /// Port, 0 for none.
     pub port: u16,
     #[serde(rename(serialize = "SocketPath", deserialize = "socketpath"), skip_serializing_if = "String::is_empty")]
-    /// A Unix socket instead.
+    /// The path of a Unix socket, instead of address and port.
     pub socket_path: String,
     #[serde(rename(serialize = "Check", deserialize = "check"), skip_serializing_if = "Option::is_none")]
     /// One check.
@@ -88,13 +88,14 @@ pub struct ServiceRequest {
         alias = "peername",
         skip_serializing
     )]
-    /// Not used: a request's `Ports` and `Locality` become the port and metadata, the others are accepted if they say nothing.
+    /// Not used: a request's `Ports` and `Locality` become the port and metadata, the others are accepted if they are
+    /// empty or default.
     pub ignored: Ignored,
 }
 
-/// The most checks of one instance.
+/// The maximum number of checks of one instance.
 pub const CHECKS_MAX: usize = 64;
-/// The most tags of one instance.
+/// The maximum number of tags of one instance.
 pub const TAGS_MAX: usize = 256;
 
 impl ServiceRequest {
@@ -245,14 +246,14 @@ pub struct AgentService {
     pub service: ServiceName,
     /// Tags.
     pub tags: Tags,
-    /// Free key-value pairs.
+    /// Arbitrary key-value metadata.
     pub meta: Meta,
     /// Port, 0 for none.
     pub port: u16,
     /// IP or host name; the node's when empty.
     pub address: Text,
     #[serde(default, skip_serializing_if = "str::is_empty")]
-    /// A Unix socket instead.
+    /// The path of a Unix socket, instead of address and port.
     pub socket_path: Text,
     #[serde(default, skip_serializing_if = "Map::is_empty")]
     /// Addresses by network.
@@ -265,18 +266,18 @@ pub struct AgentService {
     /// Its datacenter.
     pub datacenter: Text,
     #[serde(default, skip_serializing_if = "str::is_empty")]
-    /// A hash of all fields; only in the answer for a single service.
+    /// A hash of all fields; only in the response for a single service.
     pub content_hash: Text,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     /// Proxy settings; only for proxies.
     pub proxy: Option<serde_json::Value>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    /// Mesh settings; only with native mesh TLS.
+    /// Mesh settings; only with native mutual TLS.
     pub connect: Option<serde_json::Value>,
 }
 
 impl AgentService {
-    /// Converts a row to the form of answers.
+    /// Converts a row to its response format.
     #[must_use]
     pub fn of(instance: &Instance, datacenter: &Text) -> AgentService {
         AgentService {
@@ -299,7 +300,7 @@ impl AgentService {
     }
 }
 
-/// An answer of `GET /v1/agent/health/service/…`.
+/// A response of `GET /v1/agent/health/service/…`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]

@@ -12,7 +12,7 @@ use crate::name::{InstanceId, NodeName, ServiceName};
 use crate::node::Node;
 use crate::text::{Map, Meta, Tags, Text};
 
-/// A node in an answer.
+/// A node in a response.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
@@ -31,7 +31,7 @@ pub struct NodeShown {
     /// Addresses by network.
     pub tagged_addresses: Meta,
     #[serde(default, deserialize_with = "null_as_default")]
-    /// Free key-value pairs.
+    /// Arbitrary key-value metadata.
     pub meta: Meta,
     #[serde(default)]
     /// The index of its registration.
@@ -42,7 +42,7 @@ pub struct NodeShown {
 }
 
 impl NodeShown {
-    /// Converts a row to the form of answers.
+    /// Converts a row to its response format.
     #[must_use]
     pub fn of(node: &Node, datacenter: &Text) -> NodeShown {
         NodeShown {
@@ -83,7 +83,7 @@ fn connect_of(instance: &Instance) -> serde_json::Value {
     }
 }
 
-/// An instance in an answer that names its node separately.
+/// An instance in a response that names its node separately.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
@@ -106,13 +106,13 @@ pub struct NodeService {
     /// Addresses by network.
     pub tagged_addresses: Map<ServiceAddress>,
     #[serde(default, deserialize_with = "null_as_default")]
-    /// Free key-value pairs.
+    /// Arbitrary key-value metadata.
     pub meta: Meta,
     #[serde(default)]
     /// Port, 0 for none.
     pub port: u16,
     #[serde(default, skip_serializing_if = "str::is_empty")]
-    /// A Unix socket instead.
+    /// The path of a Unix socket, instead of address and port.
     pub socket_path: Text,
     #[serde(default)]
     /// The weights for load balancing.
@@ -130,8 +130,8 @@ pub struct NodeService {
     /// Always empty: cluster peering is not supported.
     pub peer_name: Text,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    /// The slot: a small number, unique and stable among the instances of its service. Only in answers to requests with
-    /// [`SLOTS_PARAM`](super::query::SLOTS_PARAM).
+    /// The slot: a small number, unique and stable among the instances of its service. Only in responses to requests
+    /// with [`SLOTS_PARAM`](super::query::SLOTS_PARAM).
     pub slot: Option<u32>,
     #[serde(default)]
     /// The index of its registration.
@@ -142,7 +142,7 @@ pub struct NodeService {
 }
 
 impl NodeService {
-    /// Converts a row to the form of answers.
+    /// Converts a row to its response format.
     #[must_use]
     pub fn of(instance: &Instance) -> NodeService {
         NodeService {
@@ -209,13 +209,13 @@ pub struct CatalogService {
     /// The weights for load balancing.
     pub service_weights: Weights,
     #[serde(default, deserialize_with = "null_as_default")]
-    /// Free key-value pairs.
+    /// Arbitrary key-value metadata.
     pub service_meta: Meta,
     #[serde(default)]
     /// Port, 0 for none.
     pub service_port: u16,
     #[serde(default)]
-    /// A Unix socket instead.
+    /// The path of a Unix socket, instead of address and port.
     pub service_socket_path: Text,
     #[serde(default)]
     /// Whether other clients may change the tags.
@@ -238,7 +238,7 @@ pub struct CatalogService {
 }
 
 impl CatalogService {
-    /// Converts an instance and its node to the form of answers.
+    /// Converts an instance and its node to its response format.
     #[must_use]
     pub fn of(node: &Node, instance: &Instance, datacenter: &Text) -> CatalogService {
         CatalogService {
@@ -278,7 +278,7 @@ fn locality(meta: &Meta) -> serde_json::Value {
     }
 }
 
-/// The answer of `GET /v1/catalog/node/:node`.
+/// The response of `GET /v1/catalog/node/:node`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
@@ -289,7 +289,7 @@ pub struct CatalogNode {
     pub services: BTreeMap<InstanceId, NodeService>,
 }
 
-/// The answer of `GET /v1/catalog/node-services/:node`.
+/// The response of `GET /v1/catalog/node-services/:node`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
@@ -338,13 +338,13 @@ pub struct CatalogCheckRequest {
     #[serde(rename(serialize = "CheckID", deserialize = "checkid"), alias = "id")]
     /// The id, unique on the node; the name when empty.
     pub id: String,
-    /// A readable text.
+    /// A human-readable name.
     pub name: String,
-    /// A readable text.
+    /// Notes for operators.
     pub notes: String,
     /// The status; critical when empty.
     pub status: String,
-    /// A readable text.
+    /// The output of the check.
     pub output: String,
     #[serde(rename(serialize = "ServiceID", deserialize = "serviceid"))]
     /// The checked instance.

@@ -22,10 +22,10 @@ pub struct CheckRequest {
     /// Its id; by default derived from the service or the name.
     pub id: String,
     #[serde(rename(serialize = "Name", deserialize = "name"), skip_serializing_if = "String::is_empty")]
-    /// A readable text.
+    /// A human-readable name.
     pub name: String,
     #[serde(rename(serialize = "Notes", deserialize = "notes"), skip_serializing_if = "String::is_empty")]
-    /// A readable text.
+    /// Notes for operators.
     pub notes: String,
     #[serde(rename(serialize = "Status", deserialize = "status"), skip_serializing_if = "String::is_empty")]
     /// The initial status.
@@ -131,7 +131,7 @@ pub struct CheckRequest {
     /// The time in critical after which the instance is deregistered; at least a minute.
     pub deregister_critical_service_after: GoDuration,
     #[serde(rename(serialize = "OutputMaxSize", deserialize = "outputmaxsize"), skip_serializing_if = "is_zero_size")]
-    /// The largest output stored, in bytes.
+    /// The maximum size of the stored output, in bytes.
     pub output_max_size: i64,
     #[serde(rename(serialize = "MaxLatency", deserialize = "maxlatency"), skip_serializing_if = "Option::is_none")]
     /// Extension of Callboard: the limit of the probe's latency.
@@ -161,7 +161,7 @@ pub struct CheckRequest {
     /// Refused: service manager checks are not supported.
     pub os_service: String,
     #[serde(rename(deserialize = "shell"), skip_serializing)]
-    /// Only of use with containers.
+    /// The shell of a container check; unused.
     pub shell: String,
     #[serde(rename(deserialize = "token"), skip_serializing)]
     /// Accepted and ignored.
@@ -234,10 +234,10 @@ pub struct CheckUpdate {
     /// One of the three statuses.
     pub status: String,
     #[serde(rename(serialize = "Output", deserialize = "output"))]
-    /// A readable text.
+    /// The output of the check.
     pub output: String,
     #[serde(rename(serialize = "Figures", deserialize = "figures"), skip_serializing_if = "Option::is_none")]
-    /// Extension of Callboard: figures reported by the application, for the limits.
+    /// Extension of Callboard: metrics reported by the application, for the limits.
     pub figures: Option<Figures>,
 }
 

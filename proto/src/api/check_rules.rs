@@ -330,7 +330,7 @@ mod tests {
         check(r#"{"name":"a","alias_service":"web"}"#, "alias");
     }
 
-    /// Reads do not show these fields, so nothing else would notice if one were passed over.
+    /// Reads do not show these fields, so nothing else would notice if one were ignored.
     #[test]
     fn each_field_changes_the_check() {
         for (base, fields) in [

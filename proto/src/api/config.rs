@@ -1,11 +1,11 @@
-//! `/v1/config…`: config entries in answers.
+//! `/v1/config…`: config entries in responses.
 
 use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::config_entry::ConfigEntry;
 use crate::index::Index;
 
-/// An entry in an answer: its content and its indexes.
+/// An entry in a response: its content and its indexes.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct ConfigShown {

@@ -1,4 +1,4 @@
-//! `/v1/connect/ca…` and `/v1/agent/connect…`: the certificate authority of the mesh, and authorization of callers.
+//! `/v1/connect/ca…` and `/v1/agent/connect…`: the CA of the mesh, and authorization of callers.
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -25,7 +25,7 @@ pub struct CaRootShown {
     pub external_trust_domain: Text,
     /// The start of its certificate's validity.
     pub not_before: Text,
-    /// The end of its validity.
+    /// The time when the certificate expires.
     pub not_after: Text,
     /// Its certificate, PEM.
     pub root_cert: Text,
@@ -57,16 +57,16 @@ pub struct CaRoots {
     pub roots: Vec<CaRootShown>,
 }
 
-/// The settings of the certificate authority.
+/// The settings of the CA.
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct CaConfigurationShown {
-    /// Always `consul`: the built-in authority.
+    /// Always `consul`: the built-in CA.
     pub provider: Text,
     /// The settings, without secrets.
     pub config: Value,
-    /// Always null: the built-in authority has no external state.
+    /// Always null: the built-in CA has no external state.
     pub state: Option<Value>,
     /// Whether a new root may be used without a signature by the old one.
     pub force_without_cross_signing: bool,
@@ -96,11 +96,11 @@ pub struct LeafShown {
     pub service_uri: Text,
     /// The start of its validity, RFC 3339.
     pub valid_after: Text,
-    /// The end of its validity.
+    /// The time when the certificate expires.
     pub valid_before: Text,
     /// Its index.
     pub create_index: Index,
-    /// The same index.
+    /// Equal to the creation index.
     pub modify_index: Index,
 }
 
@@ -110,7 +110,7 @@ impl std::fmt::Debug for LeafShown {
     }
 }
 
-/// A question whether a caller may connect to a service.
+/// A request to authorize a caller's connection to a service.
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
@@ -128,7 +128,7 @@ pub struct AuthorizeRequest {
     pub partition: String,
 }
 
-/// The answer to it.
+/// The response to an authorization request.
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]

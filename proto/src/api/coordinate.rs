@@ -9,7 +9,7 @@ use crate::text::Text;
 /// The network area of all datacenters.
 pub const AREA_WAN: &str = "wan";
 
-/// The coordinate of a node, in an answer.
+/// The coordinate of a node, in a response.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
@@ -23,7 +23,7 @@ pub struct CoordinateShown {
     pub coord: Coordinate,
 }
 
-/// The servers of a datacenter with their coordinates, in the answer of `GET /v1/coordinate/datacenters`.
+/// The servers of a datacenter with their coordinates, in the response of `GET /v1/coordinate/datacenters`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]

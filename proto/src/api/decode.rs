@@ -116,8 +116,8 @@ impl Loose {
         DecodeError::new(format!("{found} found, {expected} expected"))
     }
 
-    /// Returns the fields of a struct in the spelling of the struct. Apart from `deserialize_struct`, which is compiled for
-    /// every struct.
+    /// Returns the fields of a struct in the spelling of the struct. Kept separate from `deserialize_struct`, which is
+    /// compiled forevery struct.
     fn fields(self, name: &'static str, fields: &'static [&'static str]) -> Result<Entries, DecodeError> {
         let unknown = self.unknown;
         let mut map = match self.value {

@@ -36,7 +36,7 @@ pub struct MeshGateway {
     pub mode: String,
 }
 
-/// The answer.
+/// The response.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
@@ -62,7 +62,7 @@ pub struct Chain {
     /// A hash of the overrides; empty without any.
     pub customization_hash: String,
     #[serde(skip_serializing_if = "is_default")]
-    /// Whether no entry applies, so that the name means its instances.
+    /// Whether no entry applies, so that the name resolves directly to the service's instances.
     pub default: bool,
     /// The protocol of the whole chain.
     pub protocol: String,

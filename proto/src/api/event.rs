@@ -40,7 +40,7 @@ pub struct UserEvent {
     /// Always 1.
     pub version: u32,
     #[serde(rename = "LTime", default)]
-    /// Its number among the events of a node; 0 in the answer to firing it.
+    /// Its number among the events of a node; 0 in the response to firing it.
     pub ltime: u64,
 }
 

@@ -12,7 +12,7 @@ use crate::index::Index;
 /// Matches every service.
 pub const WILDCARD: &str = "*";
 
-/// A name in an answer.
+/// A name in a response.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
@@ -39,7 +39,7 @@ pub struct GatewayService {
     /// The protocol that it speaks there.
     pub protocol: String,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    /// The host names that mean the service there.
+    /// The host names that select the service on that port.
     pub hosts: Vec<String>,
     #[serde(rename = "CAFile", default, skip_serializing_if = "String::is_empty")]
     /// The CA certificates trusted by a terminating gateway.

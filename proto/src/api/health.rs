@@ -10,7 +10,7 @@ use crate::index::Index;
 use crate::name::{CheckId, InstanceId, NodeName, ServiceName};
 use crate::text::{Tags, Text};
 
-/// A check in an answer.
+/// A check in a response.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
@@ -20,11 +20,11 @@ pub struct HealthCheck {
     #[serde(rename = "CheckID")]
     /// The id, unique on its node.
     pub id: CheckId,
-    /// A readable text.
+    /// A human-readable name.
     pub name: Text,
     /// The status.
     pub status: CheckStatus,
-    /// A readable text.
+    /// Notes for operators.
     #[serde(default)]
     pub notes: Text,
     /// The output of the last run.
@@ -63,7 +63,7 @@ pub struct HealthCheck {
 }
 
 impl HealthCheck {
-    /// Converts a row to the form of answers.
+    /// Converts a row to its response format.
     #[must_use]
     pub fn of(check: &Check) -> HealthCheck {
         let text = |pick: fn(&CheckDefinition) -> std::time::Duration| match &check.definition {
@@ -99,7 +99,7 @@ impl HealthCheck {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct ServiceEntry {
-    /// Its datacenter.
+    /// The node of the instance.
     pub node: NodeShown,
     /// The instance.
     pub service: NodeService,

@@ -24,10 +24,10 @@ pub struct AddressRequest {
 #[serde(default)]
 pub struct WeightsRequest {
     #[serde(rename(serialize = "Passing", deserialize = "passing"))]
-    /// While all checks pass.
+    /// The weight while all checks pass.
     pub passing: i64,
     #[serde(rename(serialize = "Warning", deserialize = "warning"))]
-    /// While a check warns.
+    /// The weight while a check warns.
     pub warning: i64,
 }
 
@@ -56,7 +56,7 @@ impl WeightsRequest {
 #[serde(default)]
 pub struct ConnectRequest {
     #[serde(rename(serialize = "Native", deserialize = "native"))]
-    /// Whether it supports mesh TLS natively.
+    /// Whether it supports mutual TLS natively.
     pub native: bool,
     #[serde(rename(deserialize = "sidecarservice"), skip_serializing)]
     /// A proxy to be registered with the service; see [`super::sidecar`].

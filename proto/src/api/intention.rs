@@ -1,4 +1,4 @@
-//! `/v1/connect/intentions…`: single intentions in requests and answers.
+//! `/v1/connect/intentions…`: single intentions in requests and responses.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,7 +8,7 @@ use crate::index::Index;
 use crate::intention::Intention;
 use crate::text::{Meta, Text};
 
-/// An intention in an answer. Fields that exist only for intentions created by id are omitted otherwise.
+/// An intention in a response. Fields that exist only for intentions created by id are omitted otherwise.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
@@ -17,7 +17,7 @@ pub struct IntentionShown {
     /// Its id.
     pub id: Text,
     #[serde(skip_serializing_if = "str::is_empty")]
-    /// A readable text.
+    /// A human-readable description.
     pub description: Text,
     #[serde(rename = "SourceNS")]
     /// Always `default`.
@@ -39,7 +39,7 @@ pub struct IntentionShown {
     #[cfg_attr(feature = "schema", schemars(with = "Vec<serde_json::Map<String, serde_json::Value>>"))]
     pub permissions: Vec<Permission>,
     #[serde(skip_serializing_if = "Meta::is_empty")]
-    /// Free key-value pairs.
+    /// Arbitrary key-value metadata.
     pub meta: Meta,
     /// Its precedence.
     pub precedence: u8,
@@ -47,7 +47,7 @@ pub struct IntentionShown {
     /// The time of its creation, RFC 3339.
     pub created_at: Option<Text>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    /// The index of its last change.
+    /// The time of its last change, RFC 3339.
     pub updated_at: Option<Text>,
     /// The index of the entry's creation.
     pub create_index: Index,
@@ -56,7 +56,7 @@ pub struct IntentionShown {
 }
 
 impl IntentionShown {
-    /// Converts an intention of an entry with these indexes to the form of answers.
+    /// Converts an intention of an entry with these indexes to its response format.
     #[must_use]
     pub fn new(intention: &Intention<'_>, created: Index, modified: Index) -> IntentionShown {
         let source = intention.source;
@@ -80,7 +80,7 @@ impl IntentionShown {
     }
 }
 
-/// An intention in a request. Fields that only answers have are accepted and ignored.
+/// An intention in a request. Fields that only responses have are accepted and ignored.
 #[derive(Debug, Clone, Default, PartialEq, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
@@ -88,7 +88,7 @@ pub struct IntentionBody {
     #[serde(rename = "ID")]
     /// Its id.
     pub id: String,
-    /// A readable text.
+    /// A human-readable description.
     pub description: String,
     #[serde(rename = "SourceNS")]
     /// `default` or empty.
@@ -107,7 +107,7 @@ pub struct IntentionBody {
     /// Permissions that decide per request.
     #[cfg_attr(feature = "schema", schemars(with = "Vec<serde_json::Map<String, serde_json::Value>>"))]
     pub permissions: Vec<Permission>,
-    /// Free key-value pairs.
+    /// Arbitrary key-value metadata.
     pub meta: std::collections::BTreeMap<String, String>,
     precedence: Ignored,
     created_at: Ignored,
@@ -148,7 +148,7 @@ impl IntentionBody {
     }
 }
 
-/// The answer whether a call is allowed.
+/// The response to a check of whether a call is allowed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]

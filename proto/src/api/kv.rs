@@ -32,7 +32,7 @@ pub struct KvShown {
 }
 
 impl KvShown {
-    /// Converts a row to the form of answers.
+    /// Converts a row to its response format.
     #[must_use]
     pub fn of(entry: &KvEntry) -> KvShown {
         KvShown {

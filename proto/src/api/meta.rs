@@ -1,17 +1,17 @@
-//! The headers of answers to reads.
+//! The headers of responses to reads.
 
 use std::time::Duration;
 
 use super::query::Consistency;
 use crate::index::Index;
 
-/// The index of the answer.
+/// The index of the response.
 pub const INDEX: &str = "x-consul-index";
-/// Whether the answering server knows a leader.
+/// Whether the responding server knows a leader.
 pub const KNOWN_LEADER: &str = "x-consul-knownleader";
-/// How long ago the answering server heard of the leader, in milliseconds.
+/// How long ago the responding server heard from the leader, in milliseconds.
 pub const LAST_CONTACT: &str = "x-consul-lastcontact";
-/// The effective consistency of the answer.
+/// The effective consistency of the response.
 pub const EFFECTIVE_CONSISTENCY: &str = "x-consul-effective-consistency";
 /// The mechanism used for the read.
 pub const QUERY_BACKEND: &str = "x-consul-query-backend";
@@ -21,9 +21,9 @@ pub const DEFAULT_ACL_POLICY: &str = "x-consul-default-acl-policy";
 pub const FILTERED_BY_ACLS: &str = "x-consul-results-filtered-by-acls";
 /// The hash of an agent's service, for waiting on a change.
 pub const CONTENT_HASH: &str = "x-consul-contenthash";
-/// Why an answer has an unhealthy status.
+/// Why a response has an unhealthy status.
 pub const REASON: &str = "x-consul-reason";
-/// Whether a cached read was answered from the cache.
+/// Whether a cached read was served from the cache.
 pub const CACHE: &str = "x-cache";
 /// The header that carries an ACL token.
 pub const TOKEN: &str = "x-consul-token";
@@ -31,11 +31,11 @@ pub const TOKEN: &str = "x-consul-token";
 /// The values of these headers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ReadMeta {
-    /// The index of the answer.
+    /// The index of the response.
     pub index: Index,
-    /// Whether the answering server knows a leader.
+    /// Whether the responding server knows a leader.
     pub known_leader: bool,
-    /// How long ago it heard of the leader.
+    /// How long ago it heard from the leader.
     pub last_contact: Duration,
     /// The effective consistency; `None` from servers that do not report it.
     pub consistency: Option<Consistency>,
@@ -44,7 +44,7 @@ pub struct ReadMeta {
 /// Why the headers of a read cannot be used.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum MetaError {
-    /// There is no index, so no blocking query can follow this answer.
+    /// There is no index, so no blocking query can follow this response.
     #[error("the answer carries no {INDEX} header")]
     NoIndex,
     /// The index is 0 or not a number.

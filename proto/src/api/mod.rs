@@ -1,4 +1,4 @@
-//! Consul's HTTP interface as types for requests and answers.
+//! Consul's HTTP API as types for requests and responses.
 //!
 //! One file per group of paths. [`decode`] parses bodies, [`query`] parses and writes query strings, [`meta`] parses
 //! headers.

@@ -1,5 +1,6 @@
-//! Fields of services and checks that their request types do not have. The types cannot grow, because programs build them
-//! field by field; so these fields are expressed by others, or refused. Used by `decode` before it fills a type.
+//! Fields of services and checks that their request types do not have. The types cannot grow, because programs build
+//! them field by field; so these fields are mapped to existing ones, or refused. Used by `decode` before it fills a
+//! type.
 
 use serde_json::{Map, Value};
 
@@ -19,7 +20,7 @@ pub(crate) fn is_same_field(one: &str, other: &str) -> bool {
     !one.bytes().next().zip(other.bytes().next()).is_some_and(differ) && letters(one).eq(letters(other))
 }
 
-/// Refuses another namespace or partition than the default one, and the services of peers, in every object of a request.
+/// Refuses any namespace or partition but the default one, and the services of peers, in every object of a request.
 /// Without this, the objects of two teams would replace one another, and a rule for a peer would apply to this cluster.
 ///
 /// # Errors
@@ -69,7 +70,7 @@ pub(super) fn express(structure: &str, fields: &mut Map<String, Value>) -> Resul
     Ok(())
 }
 
-/// Expresses the locality of a node or an instance by its metadata, where clients look for it.
+/// Converts the locality of a node or an instance to metadata, where clients look for it.
 fn place(fields: &mut Map<String, Value>, meta_name: &str) {
     let Some(Value::Object(mut locality)) = take(fields, "Locality") else { return };
     let mut meta = take(fields, meta_name).filter(Value::is_object).unwrap_or_else(|| Map::new().into());

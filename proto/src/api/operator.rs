@@ -66,13 +66,13 @@ pub struct ServerHealth {
     pub version: Text,
     /// Whether it is the leader.
     pub leader: bool,
-    /// How long ago it last answered the leader.
+    /// How long ago it last responded to the leader.
     pub last_contact: GoDuration,
     /// The term of the last log entry that it is known to store.
     pub last_term: u64,
     /// The index of that entry.
     pub last_index: u64,
-    /// Whether it answers and keeps up with the log.
+    /// Whether it responds and keeps up with the log.
     pub healthy: bool,
     /// Whether it is a voter.
     pub voter: bool,
@@ -89,7 +89,7 @@ pub struct AutopilotState {
     pub healthy: bool,
     /// The number of servers that may fail without losing the quorum.
     pub failure_tolerance: u64,
-    /// The same with redundancy zones, which are not supported.
+    /// The failure tolerance with redundancy zones, which are not supported.
     pub optimistic_failure_tolerance: u64,
     /// The servers by the UUIDs of their nodes.
     pub servers: BTreeMap<Text, ServerState>,
@@ -115,13 +115,13 @@ pub struct ServerState {
     pub node_status: Text,
     /// The version of its interface.
     pub version: Text,
-    /// How long ago it last answered the leader.
+    /// How long ago it last responded to the leader.
     pub last_contact: GoDuration,
     /// The term of the last log entry that it is known to store.
     pub last_term: u64,
     /// The index of that entry.
     pub last_index: u64,
-    /// Whether it answers and keeps up with the log.
+    /// Whether it responds and keeps up with the log.
     pub healthy: bool,
     /// The time of the last change of its health, RFC 3339.
     pub stable_since: Text,

@@ -10,7 +10,7 @@ use crate::text::Text;
 /// Replaces a token that the caller may not see.
 pub const HIDDEN: &str = "<hidden>";
 
-/// The answer after the creation of a query.
+/// The response after the creation of a query.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct QueryCreated {
@@ -19,7 +19,7 @@ pub struct QueryCreated {
     pub id: String,
 }
 
-/// A query in an answer.
+/// A query in a response.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
@@ -27,14 +27,14 @@ pub struct QueryShown {
     /// The query.
     #[serde(flatten)]
     pub definition: QueryDefinition,
-    /// The time of its creation.
+    /// The index of its creation.
     pub create_index: Index,
     /// The index of its last change.
     pub modify_index: Index,
 }
 
 impl QueryShown {
-    /// Converts a query to the form of answers, with its token only if `shows_token`.
+    /// Converts a query to its response format, with its token only if `shows_token`.
     #[must_use]
     pub fn of(definition: &QueryDefinition, created: Index, modified: Index, shows_token: bool) -> QueryShown {
         let mut definition = definition.clone();
@@ -45,7 +45,7 @@ impl QueryShown {
     }
 }
 
-/// The common fields of answers about an executed query.
+/// The common fields of responses about an executed query.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
@@ -56,7 +56,7 @@ pub struct ReadMeta {
     pub last_contact: u64,
     /// Whether there is a leader.
     pub known_leader: bool,
-    /// The consistency of the answer.
+    /// The consistency of the response.
     pub consistency_level: Text,
     /// Always false.
     pub not_modified: bool,
@@ -64,7 +64,7 @@ pub struct ReadMeta {
     pub backend: u64,
 }
 
-/// The answer of `GET /v1/query/:query/execute`.
+/// The response of `GET /v1/query/:query/execute`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
@@ -85,7 +85,7 @@ pub struct QueryResult {
     pub meta: ReadMeta,
 }
 
-/// The answer of `GET /v1/query/:query/explain`.
+/// The response of `GET /v1/query/:query/explain`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]

@@ -1,8 +1,8 @@
 //! The `Proxy` field of a registration: the service behind a mesh proxy, and its upstreams.
 //!
-//! Any spelling of the fields is accepted; the settings are validated and stored as the canonical JSON of answers.
-//! Fields that only a proxy interprets (`Config`, gateways, access logs) are stored as written. Used by `agent` for
-//! every registration with a proxy.
+//! Any spelling of the fields is accepted; the settings are validated and stored as the canonical JSON of responses.
+//! Fields that only a proxy interprets (`Config`, gateways, access logs) are stored as written. Used by `agent`
+//! forevery registration with a proxy.
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -45,7 +45,7 @@ pub struct ProxyRequest {
     /// Its port.
     pub local_service_port: u16,
     #[serde(skip_serializing_if = "is_default")]
-    /// A Unix socket instead.
+    /// The path of a Unix socket, instead of address and port.
     pub local_service_socket_path: String,
     /// Empty, `transparent` or `direct`.
     pub mode: String,
@@ -123,7 +123,7 @@ pub struct Upstream {
     /// Its port.
     pub local_bind_port: u16,
     #[serde(skip_serializing_if = "is_default")]
-    /// A Unix socket instead.
+    /// The path of a Unix socket, instead of address and port.
     pub local_bind_socket_path: String,
     #[serde(skip_serializing_if = "is_default")]
     /// The file mode of the socket.
@@ -167,7 +167,7 @@ pub struct Owner<'a> {
     pub port: u16,
     /// Its Unix socket.
     pub socket_path: &'a str,
-    /// Whether it supports mesh TLS natively.
+    /// Whether it supports mutual TLS natively.
     pub native: bool,
 }
 

@@ -19,7 +19,7 @@ pub fn escape(text: &str) -> impl std::fmt::Display + '_ {
 }
 
 /// The parameter of `GET /v1/health/service/:name` that requests the slot of each instance. An extension of Callboard:
-/// a server that does not support it answers without slots.
+/// a server that does not support it responds without slots.
 pub const SLOTS_PARAM: &str = "slots";
 
 /// The value of `near` for the node of the agent that is asked.
@@ -87,17 +87,17 @@ fn decode(text: &str) -> Result<Cow<'_, str>, QueryError> {
 /// The consistency of a read.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub enum Consistency {
-    /// The leader answers while its lease is valid.
+    /// The leader responds while its lease is valid.
     #[default]
     Leader,
-    /// The leader answers after a quorum has confirmed it.
+    /// The leader responds after a quorum has confirmed it.
     Consistent,
-    /// Any server answers, even without a leader.
+    /// Any server responds, even without a leader.
     Stale,
 }
 
 impl Consistency {
-    /// The name in the header of answers.
+    /// The name in the header of responses.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -107,7 +107,7 @@ impl Consistency {
         }
     }
 
-    /// Parses the name in the header of answers.
+    /// Parses the name in the header of responses.
     #[must_use]
     pub fn from_word(word: &str) -> Option<Consistency> {
         [Consistency::Leader, Consistency::Consistent, Consistency::Stale].into_iter().find(|one| one.as_str() == word)
@@ -117,13 +117,13 @@ impl Consistency {
 /// The options that every read accepts.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ReadOptions {
-    /// Wait until the answer's index is past this one.
+    /// Wait until the response's index is past this one.
     pub index: Option<Index>,
     /// The maximum time to wait.
     pub wait: Option<Duration>,
     /// The required consistency.
     pub consistency: Consistency,
-    /// The maximum age of a stale answer.
+    /// The maximum age of a stale response.
     pub max_stale: Option<Duration>,
     /// A filter expression for the rows.
     pub filter: Option<String>,
@@ -135,7 +135,7 @@ pub struct ReadOptions {
     pub datacenter: Option<String>,
     /// Only rows imported from this peer cluster.
     pub peer: Option<String>,
-    /// Whether the agent's cache may answer.
+    /// Whether the response may come from the agent's cache.
     pub cached: bool,
     /// Whether to indent the JSON.
     pub pretty: bool,
@@ -174,7 +174,7 @@ impl ReadOptions {
     /// Parses the options of a request.
     ///
     /// # Errors
-    /// A [`QueryError`] whose text is the body of the 400 answer.
+    /// A [`QueryError`] whose text is the body of the 400 response.
     pub fn from_params(params: &Params<'_>) -> Result<ReadOptions, QueryError> {
         let consistent = params.has("consistent");
         let mut max_stale = None;

@@ -11,9 +11,9 @@ use crate::index::Index;
 use crate::name::{CheckId, NodeName};
 use crate::session::{SessionBehavior, SessionRow};
 
-/// The shortest accepted TTL, unless the server is configured otherwise.
+/// The minimum accepted TTL, unless the server is configured otherwise.
 pub const TTL_MIN: Duration = Duration::from_secs(10);
-/// The longest accepted TTL.
+/// The maximum accepted TTL.
 pub const TTL_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 /// The default lock delay.
 pub const LOCK_DELAY_DEFAULT: Duration = Duration::from_secs(15);
@@ -68,7 +68,7 @@ pub struct ServiceCheck {
 #[serde(rename_all = "PascalCase", default)]
 pub struct SessionRequest {
     #[serde(skip_serializing_if = "String::is_empty")]
-    /// A readable text.
+    /// A human-readable name.
     pub name: String,
     #[serde(skip_serializing_if = "String::is_empty")]
     /// The node it depends on; empty for the server's own.
@@ -100,7 +100,7 @@ impl SessionRequest {
     /// Converts a request to a row.
     ///
     /// # Errors
-    /// The texts are those that clients match on; a server answers 500 with them.
+    /// The texts are those that clients match on; a server returns 500 with them.
     pub fn validate(self, id: &str, own_node: &NodeName, ttl_min: Duration) -> Result<SessionRow, InvalidRequest> {
         let behavior = match self.behavior.as_str() {
             "" | "release" => SessionBehavior::Release,
@@ -166,7 +166,7 @@ fn clip(text: &str) -> String {
     text.chars().take(64).collect()
 }
 
-/// A session in an answer.
+/// A session in a response.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
@@ -174,7 +174,7 @@ pub struct Session {
     #[serde(rename = "ID")]
     /// A UUID.
     pub id: String,
-    /// A readable text.
+    /// A human-readable name.
     pub name: String,
     /// The node it depends on.
     pub node: NodeName,
@@ -200,7 +200,7 @@ pub struct Session {
 }
 
 impl Session {
-    /// Converts a row to the form of answers.
+    /// Converts a row to its response format.
     #[must_use]
     pub fn of(row: &SessionRow) -> Session {
         let service_checks: Vec<ServiceCheck> = row
@@ -223,7 +223,7 @@ impl Session {
     }
 }
 
-/// The answer to `PUT /v1/session/create`.
+/// The response to `PUT /v1/session/create`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]

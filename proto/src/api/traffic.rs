@@ -6,9 +6,9 @@ use serde::{Deserialize, Serialize};
 
 /// The time between two summaries of a process, unless the node asks for more, in milliseconds.
 pub const INTERVAL_MS: u32 = 5_000;
-/// The most services in a summary.
+/// The maximum number of services in a summary.
 pub const SERVICES_MAX: usize = 128;
-/// The most endpoints in a summary, of all its services together.
+/// The maximum number of endpoints in a summary, of all its services together.
 pub const ENDPOINTS_MAX: usize = 256;
 /// The upper bounds of the buckets of [`Durations`], in microseconds.
 pub const BOUNDS_US: [u64; 15] = [
@@ -47,9 +47,9 @@ pub struct ServiceCalls {
     pub service: String,
     /// Attempts at its endpoints, and calls that found no endpoint.
     pub calls: u64,
-    /// Those that failed: any 5xx, a server-side gRPC status, a refused or broken connection, or no endpoint.
+    /// The calls that failed: any 5xx, a server-side gRPC status, a refused or broken connection, or no endpoint.
     pub errors: u64,
-    /// Those without a response: they timed out, or their caller cancelled them. Not part of `Errors`.
+    /// The calls without a response: they timed out, or their caller cancelled them. Not part of `Errors`.
     pub unanswered: u64,
     /// Timed calls by duration: up to 0.5, 1, 2.5, 5, 10, 25, 50, 100, 250, 500 ms, 1, 2.5, 5, 10, 30 s, and above.
     pub durations: Durations,
@@ -70,9 +70,9 @@ pub struct EndpointCalls {
     pub node: String,
     /// Attempts.
     pub calls: u64,
-    /// Those that failed.
+    /// The attempts that failed.
     pub errors: u64,
-    /// Those that timed out or were cancelled before the response.
+    /// The attempts that timed out or were cancelled before the response.
     pub unanswered: u64,
     /// Why the process has ejected it, if it has.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -98,7 +98,7 @@ pub enum EjectionCause {
     Other,
 }
 
-/// The answer to a summary.
+/// The response to a summary.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]

@@ -1,6 +1,6 @@
 //! `/v1/txn`: transactions.
 //!
-//! Only requests and answers; the server executes the operations.
+//! Only requests and responses; the server executes the operations.
 
 use std::collections::BTreeMap;
 
@@ -18,16 +18,16 @@ pub const OPS_MAX: usize = 128;
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, rename_all(serialize = "PascalCase"))]
 pub struct TxnOpRequest {
-    /// On a key.
+    /// An operation on a key.
     #[serde(rename(serialize = "KV", deserialize = "kv"))]
     pub kv: Option<TxnKvRequest>,
-    /// On a node.
+    /// An operation on a node.
     pub node: Option<TxnNodeRequest>,
-    /// On an instance.
+    /// An operation on an instance.
     pub service: Option<TxnServiceRequest>,
-    /// On a check.
+    /// An operation on a check.
     pub check: Option<TxnCheckRequest>,
-    /// On a session.
+    /// An operation on a session.
     pub session: Option<TxnSessionRequest>,
 }
 
@@ -78,7 +78,7 @@ pub struct TxnNode {
     #[serde(rename(serialize = "TaggedAddresses", deserialize = "taggedaddresses"))]
     /// Addresses by network.
     pub tagged_addresses: BTreeMap<String, String>,
-    /// Free key-value pairs.
+    /// Arbitrary key-value metadata.
     pub meta: BTreeMap<String, String>,
     #[serde(rename(serialize = "ModifyIndex", deserialize = "modifyindex"))]
     /// The expected index, for verbs with a condition.
@@ -144,7 +144,7 @@ impl TxnOpRequest {
     }
 }
 
-/// The answer.
+/// The response.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]
@@ -155,7 +155,7 @@ pub struct TxnShown {
     pub errors: Option<Vec<TxnError>>,
 }
 
-/// The answer to a transaction that only reads.
+/// The response to a transaction that only reads.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase")]

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::text::{Meta, Text};
 
-/// A request that was parsed but is invalid. The text names the field and is the body of the 400 answer.
+/// A request that was parsed but is invalid. The text names the field and is the body of the 400 response.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct InvalidRequest(pub String);

@@ -24,7 +24,7 @@ const NAMED: [(&str, &str); 5] = [
 ];
 
 /// Adds inherited settings to those of a proxy. `proxies` is the entry for all proxies, `service` the one for the
-/// proxied service, both in the form of answers.
+/// proxied service, both in the form of responses.
 pub fn merge(proxy: &mut Value, proxies: Option<&Value>, service: Option<&Value>) {
     let Value::Object(proxy) = proxy else { return };
     let (proxies, service) = (proxies.unwrap_or(&Value::Null), service.unwrap_or(&Value::Null));

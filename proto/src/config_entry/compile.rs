@@ -2,7 +2,7 @@
 //!
 //! A call starts at the service's router, continues to a splitter and ends at a resolver. Each may refer to another
 //! service, whose splitter and resolver then apply. Redirects are followed, nested splitters are flattened, and
-//! unreachable nodes are removed. Used by the HTTP interface; `chain` has checked the entries when they were written.
+//! unreachable nodes are removed. Used by the HTTP API; `chain` has checked the entries when they were written.
 
 use std::collections::{BTreeMap, BTreeSet};
 

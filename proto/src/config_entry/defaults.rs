@@ -45,7 +45,7 @@ pub struct ServiceDefaults {
     /// The TLS name of a service outside the mesh.
     pub external_sni: String,
     #[serde(rename = "MutualTLSMode", skip_serializing_if = "is_default")]
-    /// Whether mesh TLS is required.
+    /// Whether mutual TLS is required.
     pub mutual_tls_mode: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     /// Interpreted by proxies only.
@@ -66,7 +66,7 @@ pub struct ServiceDefaults {
     /// Interpreted by proxies only.
     pub envoy_extensions: Option<Value>,
     #[serde(skip_serializing_if = "is_default")]
-    /// Free key-value pairs.
+    /// Arbitrary key-value metadata.
     pub meta: BTreeMap<String, String>,
 }
 

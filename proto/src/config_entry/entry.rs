@@ -1,8 +1,8 @@
 //! A config entry of any kind, as JSON.
 //!
 //! [`ConfigEntry::parse`] is strict, for the control node: it accepts any spelling of a field but no unknown one.
-//! Deserializing a [`ConfigEntry`] is lenient, for clients: it ignores fields of a newer server. Serialized, an entry has
-//! the form of Consul's answers: CamelCase, without zero values.
+//! Deserializing a [`ConfigEntry`] is lenient, for clients: it ignores fields of a newer server. Serialized, an entry
+//! has the form of Consul's responses: CamelCase, without zero values.
 
 use std::collections::BTreeMap;
 

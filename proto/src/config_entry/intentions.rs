@@ -42,7 +42,7 @@ pub enum Action {
 }
 
 impl Action {
-    /// The name in requests and answers.
+    /// The name in requests and responses.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -76,7 +76,7 @@ pub struct ServiceIntentions {
     /// The required JSON web tokens, as written.
     pub jwt: Option<Value>,
     #[serde(skip_serializing_if = "is_default")]
-    /// Free key-value pairs.
+    /// Arbitrary key-value metadata.
     pub meta: BTreeMap<String, String>,
 }
 
@@ -113,7 +113,7 @@ pub struct SourceIntention {
     /// The type of the caller: always `consul`.
     pub kind: String,
     #[serde(skip_serializing_if = "is_default")]
-    /// A readable text.
+    /// A human-readable description.
     pub description: String,
     #[serde(skip_serializing_if = "is_default")]
     /// The metadata of an intention created by id.

@@ -69,7 +69,7 @@ impl EntryKind {
         EntryKind::ControlPlaneRequestLimit,
     ];
 
-    /// The name in requests and answers.
+    /// The name in requests and responses.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {

@@ -47,7 +47,7 @@ pub struct ServiceResolver {
     /// Locality preferences, as written.
     pub prioritize_by_locality: Option<serde_json::Value>,
     #[serde(skip_serializing_if = "is_default")]
-    /// Free key-value pairs.
+    /// Arbitrary key-value metadata.
     pub meta: BTreeMap<String, String>,
 }
 

@@ -39,7 +39,7 @@ pub struct ServiceRouter {
     /// The routes, in order; a call without a match goes to the service itself.
     pub routes: Vec<Route>,
     #[serde(skip_serializing_if = "is_default")]
-    /// Free key-value pairs.
+    /// Arbitrary key-value metadata.
     pub meta: BTreeMap<String, String>,
 }
 
@@ -181,7 +181,7 @@ pub struct RouteDestination {
     /// Changes to the request.
     pub request_headers: Option<HeaderModifiers>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    /// Changes to the answer.
+    /// Changes to the response.
     pub response_headers: Option<HeaderModifiers>,
 }
 

@@ -64,12 +64,12 @@ impl Rules<'_> {
     }
 }
 
-/// Returns whether a field has its zero value, which answers omit.
+/// Returns whether a field has its zero value, which responses omit.
 pub(super) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
-/// Changes to the headers of a request or an answer.
+/// Changes to the headers of a request or a response.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct HeaderModifiers {

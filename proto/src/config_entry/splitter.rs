@@ -21,7 +21,7 @@ pub struct ServiceSplitter {
     /// The splits; their weights add up to 100.
     pub splits: Vec<Split>,
     #[serde(skip_serializing_if = "is_default")]
-    /// Free key-value pairs.
+    /// Arbitrary key-value metadata.
     pub meta: BTreeMap<String, String>,
 }
 
@@ -47,7 +47,7 @@ pub struct Split {
     /// Changes to the request.
     pub request_headers: Option<HeaderModifiers>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    /// Changes to the answer.
+    /// Changes to the response.
     pub response_headers: Option<HeaderModifiers>,
 }
 

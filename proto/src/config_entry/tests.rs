@@ -1,4 +1,4 @@
-//! Config entries by example: accepted spellings, the form of answers, and errors.
+//! Config entries by example: accepted spellings, the form of responses, and errors.
 
 use std::collections::BTreeMap;
 

@@ -1,8 +1,8 @@
 //! Selects the records that answer a question, from the rows that were found.
 //!
 //! The caller has parsed the name and selected the rows: in the requested datacenter, with the requested tag, healthy.
-//! This module orders them, converts them to records of the requested type and applies the limits of `dns_config`. An
-//! answer contains only what the caller passed in. Used by the DNS listeners, once for each question.
+//! This module orders them, converts them to records of the requested type and applies the limits of `dns_config`. A
+//! response contains only what the caller passed in. Used by the DNS listeners, once for each question.
 
 use std::collections::HashSet;
 use std::net::IpAddr;
@@ -64,11 +64,11 @@ pub struct InstanceRow<'a> {
     pub address: &'a str,
     /// The port; 0 if it has none.
     pub port: u16,
-    /// The weight for its present status.
+    /// The weight for its current status.
     pub weight: u16,
 }
 
-/// The order of instances in an answer.
+/// The order of instances in a response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Order {
     /// Random; larger weights come first more often.
@@ -107,7 +107,7 @@ pub enum Found<'a> {
     },
 }
 
-/// Answers a question about a name in the zone, or about an address.
+/// Builds the response to a question about a name in the zone, or about an address.
 ///
 /// The reply must still be [trimmed](Reply::trim) to the size that the transport allows. A name [outside the
 /// domain](Lookup::OutsideDomain) is refused; the caller asks its recursors first, if it has any.
@@ -358,7 +358,7 @@ impl Draft<'_> {
                 self.reply.answers.push(soa);
                 self.reply.answers.extend(servers_at);
             }
-            // Consul answers this although the name exists.
+            // Consul returns NXDOMAIN here although the name exists.
             _ => return self.no_such_name(),
         }
         for server in &servers {

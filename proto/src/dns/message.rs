@@ -14,19 +14,19 @@ pub enum RecordType {
     A,
     /// An IPv6 address.
     Aaaa,
-    /// Another name for the owner.
+    /// A CNAME record: the canonical name of an alias.
     Cname,
-    /// The authority of a zone.
+    /// An SOA record: the start of a zone's authority.
     Soa,
     /// A name server.
     Ns,
-    /// A name for an address.
+    /// A PTR record: the name of an address.
     Ptr,
     /// Text.
     Txt,
     /// A host and port that offer a service.
     Srv,
-    /// A mail server; nothing here has any.
+    /// An MX record; the zone has none.
     Mx,
     /// All types.
     Any,
@@ -101,7 +101,7 @@ pub enum RecordData {
     A(Ipv4Addr),
     /// An IPv6 address.
     Aaaa(Ipv6Addr),
-    /// Another name for the owner.
+    /// A CNAME record: the canonical name of an alias.
     Cname(Text),
     /// A host and port that offer a service (RFC 2782).
     Srv {
@@ -118,9 +118,9 @@ pub enum RecordData {
     Txt(String),
     /// A name server.
     Ns(Text),
-    /// A name for an address.
+    /// A PTR record: the name of an address.
     Ptr(Text),
-    /// The authority of a zone; times in seconds.
+    /// An SOA record; times in seconds.
     Soa {
         /// The primary name server.
         mname: String,
@@ -219,7 +219,7 @@ pub struct Reply {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Extra {
     pub(super) answers_min: usize,
-    /// Whether an earlier one says the same. Some clients want an address for each SRV record.
+    /// Whether an earlier record is identical. Some clients want an address for each SRV record.
     pub(super) is_repeated: bool,
     pub(super) record: Record,
 }
@@ -295,7 +295,8 @@ impl Reply {
         }
     }
 
-    /// Removes repeated additional records, then answers from the end with theirs, until the encoded message fits.
+    /// Removes repeated additional records, then answers from the end with their additional records, until the encoded
+    /// message fits.
     ///
     /// `measure` returns the encoded length in bytes. It is called once when everything fits, otherwise about log2 of
     /// the number of answers times. A single answer that does not fit with its additional records is sent without them.

@@ -4,8 +4,8 @@
 //! passes them as [`Found`]; [`answer`] converts them to a [`Reply`]. Before it is sent, [`Reply::trim`] removes
 //! answers from the end until the encoded message fits. Random numbers, time and settings are arguments.
 //!
-//! There is no I/O here; the control node's `dns` folder does that. Names are text with labels separated by dots; those
-//! of records are fully qualified and end with a dot.
+//! There is no I/O here; the control node's `dns` directory does that. Names are text with labels separated by dots;
+//! those of records are fully qualified and end with a dot.
 
 mod answer;
 mod message;

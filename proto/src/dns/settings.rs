@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-/// The settings of `dns_config` for answers. `only_passing` is not among them, because the caller selects the rows.
+/// The settings of `dns_config` for responses. `only_passing` is not among them, because the caller selects the rows.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Settings {
     /// The TTL of answers about nodes, in seconds.

@@ -1,4 +1,4 @@
-//! Answers by example, compared with recorded answers of a Consul agent, and by property.
+//! Tests of DNS responses: examples, recordings of a Consul agent, and properties.
 
 use std::net::IpAddr;
 
@@ -278,7 +278,7 @@ fn metadata_is_quoted() {
     assert_eq!(RecordData::txt_strings("").count(), 1);
 }
 
-/// A service with many instances, to test the number of answers for each kind of client.
+/// A service with many instances, to test the number of responses for each kind of client.
 fn many(count: usize, settings: Settings, record_type: RecordType, transport: Transport) -> Reply {
     let mut world = world();
     world.settings = settings;
@@ -402,7 +402,7 @@ proptest! {
         prop_assert_eq!(RecordType::from_code(code).code(), code);
     }
 
-    /// An answer never contains an address, port or name that was not passed in, nor duplicates. Without a limit it
+    /// A response never contains an address, port or name that was not passed in, nor duplicates. Without a limit it
     /// contains everything that was passed in.
     #[test]
     fn answers_only_with_given_rows(

@@ -1,6 +1,6 @@
 //! The limits on filters from clients.
 
-/// The longest accepted expression, in bytes.
+/// The maximum length of an expression, in bytes.
 pub const TEXT_BYTES_MAX: usize = 8 * 1024;
 
 /// The maximum nesting of parentheses and `not` around a comparison; the parser and the evaluation recurse this deep.

@@ -72,7 +72,7 @@ impl<'t> Lexer<'t> {
     }
 
     fn rest(&self) -> &'t str {
-        // The offset only moves past whole characters; an empty rest is the safe answer if that were ever wrong.
+        // The offset only moves past whole characters; an empty rest is the safe result if that were ever wrong.
         self.text.get(self.offset..).unwrap_or("")
     }
 

@@ -129,7 +129,8 @@ impl<'t> Reader<'t> {
                 *present = Value::Array(vec![present.take(), value]);
                 Ok(())
             }
-            // Looking at the last one suffices: only blocks follow blocks. Looking at all takes too long for thousands.
+            // Checking the last element suffices, because only blocks follow blocks. Checking all would take quadratic
+            // time.
             Value::Array(list) if value.is_object() && list.last().is_none_or(Value::is_object) => {
                 list.push(nested(labels, value));
                 Ok(())

@@ -28,7 +28,7 @@ pub struct QueryDefinition {
     #[serde(rename = "ID")]
     /// A UUID in lower case.
     pub id: String,
-    /// The name; for a template the prefix of the names that it answers.
+    /// The name; for a template the prefix of the names that it matches.
     pub name: String,
     /// The session whose end deletes the query, if any.
     pub session: String,
@@ -82,7 +82,7 @@ pub struct QueryService {
     pub node_meta: BTreeMap<String, String>,
     /// Metadata that instances must have.
     pub service_meta: BTreeMap<String, String>,
-    /// Whether to return the service's proxies and instances with native mesh TLS.
+    /// Whether to return the service's proxies and instances with native mutual TLS.
     pub connect: bool,
     #[serde(skip_serializing_if = "String::is_empty")]
     /// Must be empty: cluster peering is not supported.
@@ -110,7 +110,7 @@ pub struct QueryFailover {
 pub struct QueryTarget {
     /// A peer.
     pub peer: String,
-    /// Or a datacenter.
+    /// A datacenter, instead of a peer.
     pub datacenter: String,
 }
 

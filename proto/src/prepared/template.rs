@@ -1,4 +1,4 @@
-//! Templates: one definition that answers every name with a prefix.
+//! Templates: one definition that matches every name with a prefix.
 //!
 //! Texts below `Service` may contain `${name.full}`, `${name.prefix}`, `${name.suffix}`, `${match(N)}` and
 //! `${agent.segment}`; `$${` is a literal `${`. The same name always produces the same query.
@@ -123,7 +123,7 @@ impl<'a> Names<'a> {
     fn of(&self, word: &str) -> Option<&'a str> {
         match word {
             "name.full" => Some(self.full),
-            // As requested, because its case may differ.
+            // Taken from the requested name, whose case may differ from the template's.
             "name.prefix" => Some(self.full.get(..self.prefix.len()).unwrap_or_default()),
             "name.suffix" => Some(self.full.get(self.prefix.len()..).unwrap_or_default()),
             // Only the default network segment exists, which has no name.

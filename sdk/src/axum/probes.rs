@@ -15,7 +15,7 @@ use tokio::sync::watch;
 use crate::registration::Standing;
 use crate::tower::FlightLayer;
 
-/// The state from which the probes are answered.
+/// The state from which the probes are served.
 #[derive(Clone)]
 pub(super) struct Probes {
     pub(super) flight: FlightLayer,

@@ -16,8 +16,9 @@ use crate::load::{LoadReporter, ReportLoadLayer, Responder};
 use crate::registration::{Drain, Drained, InFlight, Registered, Service};
 use crate::tower::FlightLayer;
 
-/// Describes a server. Nothing runs before it is registered and started. Besides the router it answers the load probes of
-/// callers, on a free UDP port of the same address, and reports its load with each response: see [`crate::load`].
+/// Describes a server. Nothing runs before it is registered and started. Besides the router it responds to the load
+/// probes of callers, on a free UDP port of the same address, and reports its load with each response: see
+/// [`crate::load`].
 ///
 /// ```no_run
 /// use axum::Router;
@@ -43,7 +44,7 @@ pub fn serve(listener: TcpListener, router: Router) -> Serve {
     Serve { listener, router, probes, drain: Drain::default() }
 }
 
-/// A listener, a router and how to leave.
+/// A listener, a router and the drain settings.
 #[derive(Debug)]
 #[must_use = "nothing is served before it is registered and started"]
 pub struct Serve {
@@ -131,7 +132,7 @@ impl Registering {
         let probes = Probes { flight: FlightLayer::new(in_flight.clone()), standing: Arc::default() };
         let reporter = LoadReporter::new();
         let mut responder = None;
-        // An application that advertises a port answers the load probes itself.
+        // An application that advertises a port responds to the load probes itself.
         if !service.is_probed() {
             match Responder::bind(reporter.clone(), (address.ip(), 0)).await {
                 Ok(bound) => (service, responder) = (service.probed_on(bound.port()), Some(bound)),

@@ -1,7 +1,7 @@
 //! The handle that callers pick from.
 //!
-//! Holds the newest snapshot and the picker in force behind one pointer, the counters from which threads take their turns,
-//! and the settings. How both are replaced is in `update`.
+//! Holds the newest snapshot and the current picker behind one pointer, the counters from which threads take their
+//! turns, and the settings. How both are replaced is in `update`.
 
 use std::fmt;
 use std::ops::RangeInclusive;
@@ -26,7 +26,7 @@ use super::thread_index::thread_index;
 use crate::catalog::{Member, Snapshot};
 use crate::endpoint::Clock;
 
-/// How many counters there are: one for each of so many threads, and the last one for all other threads.
+/// The number of counters: one for each of the first threads, and a last one shared by all other threads.
 const COUNTERS: RangeInclusive<usize> = 16..=128;
 
 /// Picks endpoints of one service by one policy. Clones share everything.
@@ -41,33 +41,33 @@ pub(super) struct Shared {
     /// Keeps the order of round robin over updates, and different from that of other clients.
     pub(super) seed: u64,
     pub(super) newest: Mutex<Newest>,
-    /// Held while a picker is built; one at a time. The subset moves on from picker to picker.
+    /// Serializes the builds of pickers, and carries the subset from one picker to the next.
     pub(super) building: Mutex<Subset>,
-    /// 0 until their first use.
+    /// The pick counters; each is 0 until its first use.
     counters: Box<[Counter]>,
     counters_started: AtomicU64,
     /// Whether a policy may have a bound to report.
     has_bounds: bool,
     /// When the registry last confirmed the snapshot, in milliseconds of the process clock.
     confirmed: AtomicU64,
-    /// What publishes snapshots. Weak, because the source has the balancer.
+    /// The source of snapshots. Weak, because the source owns the balancer.
     pub(super) source: OnceLock<Weak<dyn SnapshotSource>>,
 }
 
-/// What a pick reads. Replaced as a whole.
+/// The state that a pick reads. Replaced as a whole.
 pub(super) struct Current {
     pub(super) snapshot: Arc<Snapshot>,
     /// None when there is no endpoint to call. Built for `snapshot`, or for an earlier one until its successor is built.
     pub(super) localities: Option<Arc<Localities>>,
 }
 
-/// What the next picker is built for.
+/// The inputs of the next picker.
 #[derive(Clone)]
 pub(super) struct Newest {
     pub(super) snapshot: Arc<Snapshot>,
-    /// Which of the clients of the service this one is.
+    /// This client's ordinal among the clients of the service.
     pub(super) client: Ordinal,
-    /// Whether the picker in force was built for these.
+    /// Whether the current picker was built for these inputs.
     pub(super) is_built: bool,
 }
 
@@ -179,8 +179,8 @@ impl Balancer {
         }
     }
 
-    /// Returns the endpoints that calls may go to, each with its share by zone and weight. The shares add up to 1. Which
-    /// endpoints answer faster, and which are ejected, does not count.
+    /// Returns the endpoints that calls may go to, each with its share by zone and weight. The shares add up to 1.
+    /// Latency and ejection are ignored.
     #[doc(hidden)]
     #[must_use]
     pub fn shares(&self) -> Vec<(Arc<Member>, f64)> {
@@ -236,8 +236,8 @@ impl Shared {
         let own = own.get(thread_index());
         let Counter(counter) = own.unwrap_or(&others[0]);
         if counter.load(Relaxed) == 0 {
-            // A random start, or every client would begin with the same endpoint. By the order of first use, so that the
-            // picks of a single thread follow from the seed alone.
+            // A random start, or every client would begin with the same endpoint. The start depends on the order of
+            // first use, so that the picks of a single thread follow from the seed alone.
             counter.store(hash::mix(self.seed.wrapping_add(self.counters_started.fetch_add(1, Relaxed))), Relaxed);
         }
         if own.is_some() { PickCounter::exclusive(counter) } else { PickCounter::shared(counter) }

@@ -14,7 +14,7 @@ use crate::catalog::{Member, Snapshot};
 /// A position in the snapshot with its endpoint.
 type Row<'a> = (u32, &'a Arc<Member>);
 
-/// Returns the endpoints that the settings leave, with the weights that count. `subset` follows the known servers.
+/// Returns the endpoints that the settings allow, with their effective weights. `subset` follows the known servers.
 pub(super) fn candidates(
     settings: &BalancerSettings,
     snapshot: &Arc<Snapshot>,
@@ -25,7 +25,7 @@ pub(super) fn candidates(
         (healthy as u64) * 100 < known as u64 * u64::from(settings.panic_threshold.min(100))
     };
     let is_restricted = settings.only.is_some() || settings.subset.is_some();
-    // `order` counts drained endpoints too, so this may only err towards the exact count below.
+    // `order` counts drained endpoints too, so this estimate errs only by falling through to the exact count below.
     if !is_restricted && !is_panic(snapshot.eligible_len() as usize, snapshot.order().len()) {
         return EndpointSet::whole(Arc::clone(snapshot));
     }

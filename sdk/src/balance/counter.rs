@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use super::hash;
 
-/// Gives a pick its turn.
+/// A counter that gives each pick a sequence number, called its turn.
 #[derive(Clone, Copy, Debug)]
 pub struct PickCounter<'a> {
     counter: &'a AtomicU64,

@@ -1,4 +1,4 @@
-//! The endpoints that a picker chooses among: positions in a snapshot, and the weights that count.
+//! The endpoints that a picker chooses among: positions in a snapshot, and their effective weights.
 //!
 //! Usually all endpoints that the registry calls healthy; fewer where a zone, a subset or a filter restricts them, more in
 //! panic mode. Built with its picker and never changed.
@@ -19,19 +19,19 @@ pub struct EndpointSet {
 #[derive(Clone, Debug)]
 struct Part {
     positions: Box<[u32]>,
-    /// By position; 0 outside of the set.
+    /// The weights by position; 0 outside of the set.
     weights: Box<[u32]>,
 }
 
 impl EndpointSet {
-    /// Holds all endpoints that are eligible by what the registry says.
+    /// Creates the set of all endpoints that are eligible according to the registry.
     #[must_use]
     pub fn whole(snapshot: Arc<Snapshot>) -> Self {
         Self { snapshot, part: None }
     }
 
-    /// Holds the endpoints at the given positions, with the given weights. Those of weight 0, and positions without an
-    /// endpoint, are left out.
+    /// Creates the set of the endpoints at the given positions, with the given weights. Those of weight 0, and
+    /// positions without an endpoint, are left out.
     #[must_use]
     pub fn part(snapshot: Arc<Snapshot>, chosen: impl IntoIterator<Item = (u32, u32)>) -> Self {
         let mut weights = vec![0; snapshot.weights().len()];
@@ -83,7 +83,7 @@ impl EndpointSet {
         }
     }
 
-    /// Returns all positions, from the `start`-th on and around.
+    /// Returns all positions, starting at the `start`-th and wrapping around.
     pub(super) fn around(&self, start: u32) -> impl Iterator<Item = usize> {
         (start..self.len()).chain(0..start.min(self.len())).map(|nth| self.at(nth))
     }
@@ -108,7 +108,7 @@ impl EndpointSet {
         self.part.as_ref().map_or(self.snapshot.weights(), |part| &part.weights)
     }
 
-    /// Returns what policies read of the endpoint at `position`, if there is one.
+    /// Returns the load of the endpoint at `position`, if there is one.
     #[inline]
     #[must_use]
     pub fn load(&self, position: usize) -> Option<&EndpointLoad> {

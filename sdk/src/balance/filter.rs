@@ -1,7 +1,7 @@
-//! Which endpoints a pick may answer with, where not all of a picker's set are allowed.
+//! Which endpoints a pick may return, where not all of a picker's set are allowed.
 //!
-//! A pick is filtered while an endpoint is ejected or in slow start, for a retry, and while the picker in force was built
-//! for an earlier snapshot than the newest one. Used by `locality`; policies ask it through `PickContext`.
+//! A pick is filtered while an endpoint is ejected or in slow start, for a retry, and while the current picker was
+//! built for an earlier snapshot than the newest one. Used by `locality`; policies ask it through `PickContext`.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use super::slow_start::SlowStartState;
 use crate::catalog::{Member, Snapshot};
 use crate::endpoint::EndpointLoad;
 
-/// Keeps the chance of an endpoint in slow start apart from other uses of a turn.
+/// Makes the slow-start draw independent of other uses of a turn.
 const SLOW_START_SALT: u64 = 0x05EE_D0F5;
 
 /// Says which ejections count.
@@ -49,7 +49,7 @@ impl<'a> Filter<'a> {
         request: &PickRequest<'_>,
         counter: PickCounter<'_>,
     ) -> Self {
-        // Without a key, from the next turn, which is not taken: a round robin would skip an endpoint otherwise.
+        // Without a key, peek at the next turn: taking it would make round robin skip an endpoint.
         let salt = request.hashed().unwrap_or_else(|| hash::mix(counter.peek().wrapping_add(SLOW_START_SALT)));
         Self { rule, now, newest, slow_start: None, salt }
     }

@@ -1,8 +1,8 @@
 //! The two results of a pick: a guard on the endpoint to call, or the reason why there is none.
 //!
-//! The guard counts its call as in flight from the pick until it is dropped, and gives the call's outcome its one meaning.
-//! A call is a success, a failure, or unanswered: it timed out, or its guard was dropped before the response. Only a
-//! success measures the endpoint's latency; the time of any other call is a lower bound.
+//! The guard counts its call as in flight from the pick until it is dropped, and classifies the call's outcome. A call
+//! is a success, a failure, or unanswered: it timed out, or its guard was dropped before the response. Only a success
+//! measures the endpoint's latency; the time of any other call is a lower bound.
 
 use std::fmt;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ pub struct PickGuard {
 /// How far a call has come. Times are in microseconds.
 #[derive(Clone, Copy, Debug)]
 enum Progress {
-    /// It began at this time of the service's clock.
+    /// The call began at this time of the service's clock.
     Waiting(u64),
     /// Its response began after this time, which is the endpoint's latency unless the call fails.
     Answered(u32),
@@ -86,8 +86,8 @@ impl PickGuard {
     }
 
     /// Records that the call got no response in the time allowed. It counts as unanswered, and towards an ejection as a
-    /// failure does. A guard that is dropped before the response counts as unanswered too, but speaks against the endpoint
-    /// only if calls to the service usually have their response by then.
+    /// failure does. A guard that is dropped before the response counts as unanswered too, but counts against the
+    /// endpoint only if calls to the service usually have their response by then.
     pub fn timed_out(&mut self) {
         self.time(false);
         self.stats().record_timeout();
@@ -123,7 +123,7 @@ impl PickGuard {
         }
     }
 
-    /// Returns the time since `begun`, and the present time.
+    /// Returns the time since `begun`, and the current time.
     #[inline]
     fn since(&self, begun: u64) -> (u32, u64) {
         let now = self.stats().clock().micros();
@@ -138,7 +138,7 @@ impl PickGuard {
             self.stats().count_cancelled();
         }
         let (took, _) = self.since(begun);
-        // A caller that gives up early, or panics, says nothing against the endpoint.
+        // A caller that gives up early, or panics, is no evidence of a slow endpoint.
         if self.stats().is_overdue(took) && !std::thread::panicking() {
             self.time(false);
             self.stats().record_overdue();
@@ -179,13 +179,13 @@ pub struct NoEndpoint {
     pub policy: &'static str,
     /// Endpoints that the registry lists.
     pub known: u32,
-    /// Of these, passing or warning, with a weight above zero.
+    /// The listed endpoints that are passing or warning, with a weight above zero.
     pub healthy: u32,
-    /// Of the healthy, ejected by this process.
+    /// The healthy endpoints that this process has ejected.
     pub aside: u32,
     /// Endpoints that this call had tried before.
     pub tried: u32,
-    /// The registry's index of the snapshot; 0 before the first answer.
+    /// The registry's index of the snapshot; 0 before the first response.
     pub index: u64,
     /// Time since the registry last confirmed the snapshot.
     pub age: Duration,

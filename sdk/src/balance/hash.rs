@@ -3,7 +3,7 @@
 //! - A key becomes 64 bits by XXH3-64 with seed 0 over its bytes: [`super::PickRequest::key`].
 //! - The ketama ring is a ring of 32 bits; a key is looked up by the *low* 32 bits of its hash. To agree with nginx's
 //!   `hash … consistent`, hash the key by [`crc32`] instead of XXH3.
-//! - CRC-32 is the one of IEEE 802.3: reflected, polynomial 0xEDB88320, all ones before and after.
+//! - CRC-32 follows IEEE 802.3: reflected, polynomial 0xEDB88320, all ones before and after.
 //! - Envoy hashes keys, points of its ring and places of its Maglev table by [`xx64`].
 //! - Bits are mixed by the finaliser of SplitMix64 (Steele, Lea, Flood 2014, constants of Stafford's Mix13).
 //!
@@ -64,17 +64,17 @@ pub(crate) fn outdraws(own: (u64, u32), other: (u64, u32)) -> bool {
     cost(own.0) * u128::from(other.1) < cost(other.0) * u128::from(own.1)
 }
 
-/// Bits after the point of [`log2`].
+/// The number of fractional bits in the result of [`log2`].
 pub(crate) const LOG2_BITS: u32 = 32;
-/// Bits that choose a stretch of the logarithm's table; between its ends the logarithm is taken for straight.
+/// The number of bits that index the logarithm table; values between two entries are interpolated linearly.
 const LOG2_TABLE_BITS: u32 = 8;
 const LOG2_TABLE: [u64; (1 << LOG2_TABLE_BITS) + 1] = log2_table();
 
-/// Returns the binary logarithm of `x`, which is not 0, in units of 2^-32; off by less than 3e-6, never falling.
+/// Returns the binary logarithm of `x`, which is not 0, in units of 2^-32; monotonic, with an error below 3e-6.
 #[inline]
 pub(crate) fn log2(x: u64) -> u64 {
     let whole = 63 - x.leading_zeros();
-    // What follows the leading one.
+    // The bits after the leading one.
     let fraction = (x << (63 - whole)) << 1;
     let stretch = (fraction >> (64 - LOG2_TABLE_BITS)) as usize;
     let within = (fraction << LOG2_TABLE_BITS) >> 32;
@@ -123,7 +123,7 @@ mod tests {
 
     #[test]
     fn golden_logarithms() {
-        // From a second implementation, with numbers of any length.
+        // From a second implementation, with arbitrary-precision integers.
         assert_eq!((log2(1), log2(2), log2(1 << 63)), (0, 1 << 32, 63 << 32));
         assert_eq!((log2(3), log2(u64::MAX), log2(GOLDEN)), (0x1_95C0_1A39, 0x3F_FFFF_FFFF, 0x3F_4E46_0BC8));
     }

@@ -18,9 +18,9 @@ use super::settings::BalancerSettings;
 use super::zone::{self, ZoneSpillover};
 use crate::catalog::{Member, Snapshot};
 
-/// Load reports that are older, in milliseconds, say nothing about a zone.
+/// The maximum age of a load report that counts for its zone, in milliseconds.
 const REPORT_AGE_MAX: u32 = 10_000;
-/// Keeps the choice of a zone apart from other uses of a key or a turn.
+/// Makes the choice of a zone independent of other uses of a key or a turn.
 const ZONE_SALT: u64 = 0x05EE_D20E;
 
 /// Holds the pickers of one snapshot.
@@ -34,14 +34,14 @@ pub(super) struct Localities {
 /// Shares calls among localities.
 struct ZoneShares {
     spillover: ZoneSpillover,
-    /// The number of the own zone, if the first locality is the own zone.
+    /// The number of the local zone, if the first locality is that zone.
     own: Option<u32>,
     /// The number of each endpoint's zone, by position.
     zone_of: Box<[u32]>,
     zones_len: usize,
     /// Where the share of each locality but the last ends, in 1 / 2^32 of the calls.
     ends: Box<[AtomicU32]>,
-    /// The part of the calls that the load reports leave to the own zone, as the bits of an f64.
+    /// The share of calls that stays in the local zone according to load reports, as the bits of an `f64`.
     relief: AtomicU64,
 }
 
@@ -125,7 +125,7 @@ impl Localities {
         self.all().find_map(|locality| locality.bound(position))
     }
 
-    /// Reports whether one of the endpoints may still be called by a newer snapshot.
+    /// Reports whether one of the endpoints may still be called according to a newer snapshot.
     pub(super) fn serves(&self, newer: &Snapshot) -> bool {
         self.all().any(|locality| {
             let (set, snapshot) = (locality.set(), locality.set().snapshot());
@@ -134,7 +134,7 @@ impl Localities {
         })
     }
 
-    /// Picks an endpoint. `newest` is the snapshot in force, which may be newer than the one these were built for.
+    /// Picks an endpoint. `newest` is the current snapshot, which may be newer than the one the pickers were built for.
     #[inline]
     pub(super) fn pick<'a>(
         &'a self,
@@ -220,7 +220,7 @@ struct ZoneLoad {
 
 impl ZoneLoad {
     fn add(&mut self, in_flight: u32, weight: u32) {
-        // One more each, so that the ratio of two idle zones is 1.
+        // Add one per endpoint, so that the ratio of two idle zones is 1.
         self.requests += f64::from(in_flight) + 1.0;
         self.weight += f64::from(weight);
     }
@@ -239,11 +239,11 @@ impl ZoneShares {
 
     /// Chooses the locality that a pick begins with.
     fn choose(&self, request: &PickRequest<'_>, counter: PickCounter<'_>) -> usize {
-        // From the next turn, which is not taken: the round robin within a zone must not lose turns.
+        // Peek at the next turn without taking it: the round robin within a zone must not lose turns.
         let word = request.hashed().unwrap_or_else(|| counter.peek());
         let mut place = (hash::mix(word ^ ZONE_SALT) >> 32) as u32;
         if self.own.is_some() && request.prefers_other_zone() {
-            // Scaled to the part that other zones have.
+            // Scale the draw to the share of the other zones.
             let own = u64::from(self.ends.first().map_or(0, |end| end.load(Relaxed)));
             place = (own + ((u64::from(place) * ((1 << 32) - own)) >> 32)) as u32;
         }
@@ -275,7 +275,7 @@ struct ZonePart<'a> {
     set: EndpointSet,
 }
 
-/// Splits a set: the own zone, each zone with a policy of its own, and all others. Empty parts are left out.
+/// Splits a set: the local zone, each zone with a policy of its own, and all others. Empty parts are left out.
 fn split_by_zone<'a>(settings: &'a BalancerSettings, set: &EndpointSet) -> Vec<ZonePart<'a>> {
     let own = settings.zone.as_deref();
     let mut zones: Vec<(Option<&str>, &Policy)> =

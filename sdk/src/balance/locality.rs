@@ -1,6 +1,6 @@
 //! The endpoints of one locality, the picker built for them, and the pick where not all of them are allowed.
 //!
-//! Endpoints in slow start are accepted by chance first; where that leaves none, they are accepted as others. An endpoint
+//! An endpoint in slow start is accepted with a reduced probability, unless no other endpoint is left. An endpoint
 //! whose ejection time is over gets one trial request. Used by `localities`.
 
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use super::request::PickRequest;
 use super::slow_start::{SlowStart, SlowStartState};
 use crate::catalog::Member;
 
-/// Picks made in search of an endpoint whose trial request no other call has claimed.
+/// The maximum number of picks to find an endpoint whose trial request no other call has claimed.
 const CLAIMS_MAX: usize = 4;
 
 /// Picks within one set of endpoints.
@@ -89,7 +89,7 @@ impl LocalityPicker {
         for _ in 0..CLAIMS_MAX {
             let mut position = self.picker.pick(&self.set, request, &mut context)?;
             if filter.find(&self.set, position).is_none() {
-                // A picker of the application need not have asked whether the endpoint is still listed.
+                // A custom picker may not have checked that the endpoint is still listed.
                 position = context.first_allowed(&self.set, request, 0)?;
             }
             let member = filter.find(&self.set, position)?;

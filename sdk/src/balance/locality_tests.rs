@@ -1,6 +1,7 @@
-//! What applies to every policy: panic mode, slow start, zones, subsets and filters, tested through the balancer.
+//! The features that apply to every policy: panic mode, slow start, zones, subsets and filters, tested through the
+//! balancer.
 //!
-//! Time is a manual clock throughout; the arithmetic has its own tests where it stands.
+//! Time is a manual clock throughout; the arithmetic has its own tests in its modules.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

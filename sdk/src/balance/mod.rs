@@ -1,9 +1,9 @@
 //! Choosing the endpoint of a call.
 //!
-//! A [`Policy`] builds a [`Picker`] when the service changes; a call asks it once. The [`Balancer`] is the handle that holds
-//! the newest snapshot and the picker in force. Zones, subsets, slow start, ejection and panic mode apply to every policy:
-//! `candidates` and `localities` decide what a picker is built for, `filter` which of its endpoints a pick may answer with.
-//! This module knows no protocol and no registry. How to use it: [`guide`].
+//! A [`Policy`] builds a [`Picker`] when the service changes; a call asks it once. The [`Balancer`] is the handle that
+//! holds the newest snapshot and the current picker. Zones, subsets, slow start, ejection and panic mode apply to every
+//! policy: `candidates` and `localities` decide what a picker is built for, `filter` which of its endpoints a pick may
+//! return. This module knows no protocol and no registry. How to use it: [`guide`].
 //!
 //! ```
 //! use std::sync::Arc;

@@ -1,8 +1,8 @@
-//! What the author of a policy needs: the trait [`Picker`], and what it may use besides endpoints and request.
+//! The interface for custom policies: the trait [`Picker`] and its context.
 //!
-//! A picker is built for one [`EndpointSet`] when the service changes, and asked once per call. Its answer is a function
-//! of the set, the request and the context: no lock, no await, no allocation, no clock. Counting calls, recording
-//! outcomes and trial requests to ejected endpoints belong to the `Balancer`.
+//! A picker is built for one [`EndpointSet`] when the service changes, and asked once per call. Its result is a
+//! function of the set, the request and the context: no lock, no await, no allocation, no clock. Counting calls,
+//! recording outcomes and trial requests to ejected endpoints belong to the `Balancer`.
 
 use std::sync::atomic::AtomicU64;
 
@@ -16,18 +16,18 @@ use super::request::PickRequest;
 /// Applications may implement it and pass it to [`super::Policy::custom`].
 pub trait Picker: Send + Sync {
     /// Returns the position of the endpoint to call, or `None` when none is left. An implementation asks
-    /// [`PickContext::allows`] before it answers. A position without an endpoint counts as `None`.
+    /// [`PickContext::allows`] before it returns. A position without an endpoint counts as `None`.
     fn pick(&self, set: &EndpointSet, request: &PickRequest<'_>, context: &mut PickContext<'_>) -> Option<usize>;
 
     /// Returns how many requests of all clients the server at `position` may have in flight, the next one included.
     /// `None` where the policy has no bound, does not know it at present, or does not choose among these endpoints.
-    /// Asked after a pick, so that the call can tell the server; see [`crate::load::BOUND_HEADER`].
+    /// Asked after a pick, so that the call can tell the server.
     fn bound(&self, position: usize) -> Option<u32> {
         let _ = position;
         None
     }
 
-    /// Not called. [`Self::pick`] answers every request.
+    /// Not called. [`Self::pick`] handles every request.
     #[doc(hidden)]
     #[deprecated(since = "0.3.1", note = "implement `pick` only")]
     fn pick_open(&self, set: &EndpointSet, hash: Option<u64>, counter: PickCounter<'_>) -> Option<usize> {
@@ -52,20 +52,20 @@ pub struct Follower(());
 
 #[allow(deprecated)]
 impl Follower {
-    /// Takes a picker that chooses as one that is built anew.
+    /// Discards the picker; exists so that programs written for earlier releases compile.
     #[must_use]
     pub fn lasting(_: impl Picker + 'static) -> Self {
         Self(())
     }
 
-    /// Takes a picker that serves until one is built.
+    /// Discards the picker; exists so that programs written for earlier releases compile.
     #[must_use]
     pub fn interim(_: impl Picker + 'static) -> Self {
         Self(())
     }
 }
 
-/// What a picker may use besides endpoints and request: turns, random bits, and which endpoints are allowed.
+/// The context of one pick: turns, random bits, and which endpoints are allowed.
 #[derive(Clone, Copy, Debug)]
 pub struct PickContext<'a> {
     counter: PickCounter<'a>,
@@ -119,8 +119,8 @@ impl<'a> PickContext<'a> {
         super::hash::mix(!self.counter.peek())
     }
 
-    /// Reports whether the endpoint at `position` may be answered: the registry still lists it, the call has not tried it,
-    /// and it is not ejected.
+    /// Reports whether the endpoint at `position` may be picked: the registry still lists it, the call has not tried
+    /// it, and it is not ejected.
     #[inline]
     #[must_use]
     pub fn allows(&self, set: &EndpointSet, request: &PickRequest<'_>, position: usize) -> bool {
@@ -130,8 +130,8 @@ impl<'a> PickContext<'a> {
         }
     }
 
-    /// Returns the first allowed endpoint of the set, looking from the `start`-th on and around. Policies use it when a few
-    /// guesses all met endpoints that are not allowed. Visits all endpoints at worst.
+    /// Returns the first allowed endpoint of the set, starting at the `start`-th and wrapping around. Policies use it
+    /// when a few guesses all met endpoints that are not allowed. Visits all endpoints at worst.
     #[cold]
     #[must_use]
     pub fn first_allowed(&self, set: &EndpointSet, request: &PickRequest<'_>, start: u32) -> Option<usize> {

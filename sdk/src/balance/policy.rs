@@ -34,7 +34,7 @@ pub(super) use random::Draw;
 use super::endpoint_set::EndpointSet;
 use super::picker::Picker;
 
-/// Endpoints up to which hashing without slots visits all of them.
+/// The maximum number of endpoints for which hashing without slots uses rendezvous hashing.
 const RENDEZVOUS_MAX: u32 = 32;
 
 /// Builds the picker of an application's policy for a set of endpoints, off the request path.
@@ -59,35 +59,35 @@ pub enum Policy {
     WeightedRandom,
     /// The endpoint with the fewest calls of this process in flight, per weight.
     LeastRequest {
-        /// Up to so many endpoints all are compared; of more, two random ones.
+        /// The maximum number of endpoints that are all compared; above it, two random ones are.
         scan_max: u32,
     },
-    /// Each endpoint in turn by weight, unless it is clearly slower or busier than its peers or has overdue calls. Where
-    /// endpoints answer probes, the load of all their callers counts, and under load the least busy one is picked
-    /// (Prequal).
+    /// Each endpoint in turn by weight, unless it is clearly slower or busier than its peers or has overdue calls.
+    /// Where endpoints respond to probes, the load of all their callers counts, and under load the least busy one is
+    /// picked (Prequal).
     Prequal {
         /// Probes per pick; load reports that come with responses count as probes.
         probes: u32,
     },
-    /// Of two random endpoints, by weight, the one that is expected to answer first: latency (peaks count at once, and fade)
-    /// times calls of this process in flight. Of two that are about equal, the first.
+    /// Draws two endpoints by weight and picks the one expected to respond first: latency (peaks count at once, then
+    /// decay) times this process's calls in flight. Picks the first if they are about equal.
     PeakEwma,
-    /// The same endpoint for the same key, over the slots that the registry assigns: shares are even, and an endpoint that
-    /// joins or leaves moves no keys but its own. Without slots (Consul, or rows written by hand), or where two endpoints
-    /// have one slot, by id and node: by rendezvous hashing up to 32 endpoints, beyond that on a ring; there keys move when
-    /// the service grows or shrinks past 32.
+    /// The same endpoint for the same key, over the slots that the registry assigns: shares are even, and an endpoint
+    /// that joins or leaves moves no keys but its own. Without slots (Consul, or rows written by hand), or where two
+    /// endpoints have one slot, it hashes id and node instead: by rendezvous hashing up to 32 endpoints, beyond that on
+    /// a ring; there keys move when the service grows or shrinks past 32.
     DxHash,
     /// The same endpoint for the same key, by the best draw of all endpoints; for small services.
     Rendezvous,
     /// The same endpoint for the same key, by a table of 65,537 entries filled as Envoy's `maglev` is. To agree with an
     /// Envoy, hash keys by [`super::hash::xx64`].
     Maglev,
-    /// The same endpoint for the same key, on a ring as Envoy's `ring_hash` lays it out with XXH64. To agree with an Envoy,
-    /// hash keys by [`super::hash::xx64`].
+    /// The same endpoint for the same key, on a ring compatible with Envoy's `ring_hash` with XXH64. To agree with an
+    /// Envoy, hash keys by [`super::hash::xx64`].
     EnvoyRing {
-        /// Points on the ring at least: `minimum_ring_size`.
+        /// The minimum number of points on the ring: `minimum_ring_size`.
         points_min: u32,
-        /// Points at most: `maximum_ring_size`.
+        /// The maximum number of points on the ring: `maximum_ring_size`.
         points_max: u32,
     },
     /// A hash policy in which no endpoint has more calls in flight than its share times a factor; further calls go to other
@@ -95,9 +95,9 @@ pub enum Policy {
     /// [`crate::load::ReportLoadLayer`], which reports their load and refuses what exceeds the bound. Built by
     /// [`Policy::bounded`].
     Bounded {
-        /// Decides to which endpoint a key belongs while there is room.
+        /// The hash policy that assigns a key while its endpoint is below the bound.
         hash: Box<Policy>,
-        /// Calls in flight at most, in percent of the fair share.
+        /// The maximum number of calls in flight, in percent of the fair share.
         factor: u32,
     },
     /// The same endpoint for the same key, on nginx's ketama ring. To agree with an nginx, hash keys by
@@ -108,7 +108,7 @@ pub enum Policy {
     },
     /// A policy of the application.
     Custom {
-        /// Named in errors.
+        /// The policy's name in errors.
         name: &'static str,
         /// Called whenever the service changes.
         build: Arc<BuildPicker>,
@@ -118,11 +118,11 @@ pub enum Policy {
 impl Policy {
     /// Least request with the scan limit at which two random choices become cheaper.
     pub const LEAST_REQUEST: Self = Self::LeastRequest { scan_max: 12 };
-    /// Prequal with the rate of probes of its paper.
+    /// Prequal with the probe rate from its paper.
     pub const PREQUAL: Self = Self::Prequal { probes: 3 };
-    /// Ring hash as nginx has it.
+    /// nginx-compatible ring hash.
     pub const RING_HASH: Self = Self::RingHash { points: 160 };
-    /// Ring hash as Envoy has it.
+    /// Envoy-compatible ring hash.
     pub const ENVOY_RING: Self = Self::EnvoyRing { points_min: 1024, points_max: 8 << 20 };
     /// The hash policy for callers that need not agree with another program.
     pub const DX_HASH: Self = Self::DxHash;
@@ -134,7 +134,7 @@ impl Policy {
         Self::Bounded { hash: Box::new(self), factor }
     }
 
-    /// Makes a policy of an application's picker.
+    /// Creates a policy from a custom picker.
     pub fn custom<P: Picker + 'static>(
         name: &'static str,
         build: impl Fn(&EndpointSet) -> P + Send + Sync + 'static,
@@ -175,8 +175,8 @@ impl Policy {
         matches!(self, Self::Bounded { .. } | Self::Custom { .. })
     }
 
-    /// Returns how many times its share an endpoint without load is considered: comparing all considers it at each call, the
-    /// better of two twice as often as one draw, the best of a pool as often as the pool has results.
+    /// Returns how often an idle endpoint is considered, relative to its share: at every call if all are compared,
+    /// twice as often with two choices, and once per result with a probe pool.
     pub(super) fn offers_per_pick(&self, set: &EndpointSet) -> f64 {
         let len = set.len();
         match self {
@@ -225,7 +225,7 @@ impl Policy {
 }
 
 impl Default for Policy {
-    /// Prequal, which keeps to the weights while endpoints are about equally well.
+    /// Prequal, which keeps to the weights while endpoints are about equally fast.
     fn default() -> Self {
         Self::PREQUAL
     }

@@ -18,7 +18,8 @@ pub struct ProbeTargets {
 }
 
 impl ProbeTargets {
-    /// Draws a position and the port on which its endpoint answers probes; `None` when the endpoint drawn has no such port.
+    /// Draws a position and the port on which its endpoint responds to probes; `None` when the endpoint drawn has no
+    /// such port.
     #[must_use]
     pub fn draw(&self, random: u64) -> Option<(usize, u16)> {
         let position = self.draw.draw(&self.set, random);
@@ -33,7 +34,7 @@ impl ProbeTargets {
 }
 
 impl Balancer {
-    /// Returns the endpoints to probe; `None` when the policy does not use probes, or no endpoint answers them.
+    /// Returns the endpoints to probe; `None` when the policy does not use probes, or no endpoint responds to them.
     #[doc(hidden)]
     #[must_use]
     pub fn targets(&self) -> Option<ProbeTargets> {

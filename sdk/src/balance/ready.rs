@@ -9,9 +9,9 @@ use super::source::SnapshotSource;
 use crate::error::Cause;
 
 impl Balancer {
-    /// Waits until the registry has answered for the first time, for at most
-    /// [`crate::ClientBuilder::discover_timeout`]. Returns whether it has; immediately once it has, and for a balancer that
-    /// no registry updates. Every adapter does this before its first call.
+    /// Waits until the registry has responded for the first time, for at most
+    /// [`crate::ClientBuilder::discover_timeout`]. Returns whether it has; immediately once it has, and for a balancer
+    /// that no registry updates. Every adapter does this before its first call.
     pub async fn ready(&self) -> bool {
         if !self.has_snapshot()
             && let Some(source) = self.source()
@@ -21,7 +21,7 @@ impl Balancer {
         self.has_snapshot()
     }
 
-    /// Picks as [`Self::pick`] does, after the registry's first answer: see [`Self::ready`].
+    /// Picks as [`Self::pick`] does, after the registry's first response: see [`Self::ready`].
     ///
     /// # Errors
     /// As [`Self::pick`].
@@ -35,7 +35,7 @@ impl Balancer {
         self.shared.current.load().snapshot.generation() > 0
     }
 
-    /// Sets what publishes snapshots to this balancer; only the first call counts.
+    /// Sets the source of snapshots for this balancer; only the first call counts.
     pub(crate) fn set_source(&self, source: Weak<dyn SnapshotSource>) {
         let _ = self.shared.source.set(source);
     }

@@ -1,4 +1,4 @@
-//! What one call asks of a policy.
+//! The input of a pick: the call's key, and the endpoints that it has tried.
 
 use super::hash;
 use crate::endpoint::EndpointKey;

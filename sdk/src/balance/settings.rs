@@ -102,7 +102,7 @@ impl BalancerSettings {
         self
     }
 
-    /// Sets the policy within one zone, the own one or another; the last one set for a zone counts.
+    /// Sets the policy within one zone, local or not; the last one set for a zone counts.
     #[must_use]
     pub fn zone_policy(mut self, zone: impl Into<String>, policy: Policy) -> Self {
         let zone = zone.into();
@@ -111,7 +111,7 @@ impl BalancerSettings {
         self
     }
 
-    /// Sets how many calls go from the own zone to others.
+    /// Sets how many calls go from the local zone to others.
     #[must_use]
     pub fn spill(mut self, spill: ZoneSpillover) -> Self {
         self.spill = spill;
@@ -137,8 +137,8 @@ impl BalancerSettings {
         self
     }
 
-    /// Restricts this client to so many endpoints, chosen so that all clients together load the endpoints evenly. Which of the
-    /// clients this one is, [`crate::Client::balancer`] learns from the registry; others call
+    /// Restricts this client to the given number of endpoints, chosen so that all clients together load the endpoints
+    /// evenly. [`crate::Client::balancer`] learns this client's ordinal from the registry; for other balancers, call
     /// [`super::Balancer::set_ordinal`].
     #[must_use]
     pub fn subset(mut self, size: u32) -> Self {

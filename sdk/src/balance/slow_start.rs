@@ -1,12 +1,12 @@
 //! Slow start: how likely a new endpoint is accepted, by the time since it started.
 //!
-//! The curve is Envoy's (`slow_start_config`): `max(min, (t / window) ^ (1 / aggression))`, applied not to a weight but as the
-//! chance that a pick accepts the endpoint, so that it holds for every policy. For a call with a key the chance is drawn
-//! from the hash of key and endpoint: all clients agree, and keys only ever move to the new endpoint. Where all endpoints
-//! are new, chances are relative to that of the oldest.
+//! The curve is Envoy's (`slow_start_config`): `max(min, (t / window) ^ (1 / aggression))`, applied not to a weight but
+//! as the chance that a pick accepts the endpoint, so that it holds forevery policy. For a call with a key the chance
+//! is drawn from the hash of key and endpoint: all clients agree, and keys only ever move to the new endpoint. Where
+//! all endpoints are new, chances are relative to that of the oldest.
 //!
-//! Start times come from the servers' clocks. One in the future counts from when this client first saw the endpoint; one
-//! too far in the past shortens the slow start. Pure; built with a picker, asked by `filter`.
+//! Start times come from the servers' clocks. A start time in the future counts from when this client first saw the
+//! endpoint; one too far in the past shortens the slow start. Pure; built with a picker, asked by `filter`.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -20,7 +20,7 @@ use crate::endpoint::{Clock, EndpointKey};
 pub struct SlowStart {
     /// How long after its start an endpoint gets its full share.
     pub window: Duration,
-    /// The shape: 1 is a straight line, more begins steeper, less begins flatter.
+    /// The shape of the curve: 1 is linear, higher values rise faster at first, lower ones more slowly.
     pub aggression: f64,
     /// The share at the beginning, in percent.
     pub share_min: u32,
@@ -56,7 +56,7 @@ struct NewEndpoint {
     /// A hash of the identity, equal for all clients.
     name: u64,
     started: u64,
-    /// When it began, in milliseconds of the service's clock, which may be before that clock did.
+    /// When its slow start began, in milliseconds of the service's clock; may precede the start of that clock.
     began: i64,
 }
 
@@ -64,19 +64,19 @@ struct NewEndpoint {
 #[derive(Clone, Debug)]
 pub(super) struct SlowStartState {
     rule: SlowStart,
-    /// In the order of positions.
+    /// The endpoints in slow start, sorted by position.
     new: Box<[NewEndpoint]>,
     /// When the oldest endpoint began, if all endpoints are in slow start.
     oldest: Option<i64>,
     /// When the last slow start ends, in milliseconds of the clock.
     ends: u64,
-    /// How many times its share an endpoint without load is considered by the policy.
+    /// How often the policy considers an idle endpoint, relative to its share.
     offers: f64,
 }
 
 impl SlowStartState {
-    /// Finds the endpoints in slow start; `None` when there is none. `offers` is how many times its share an endpoint without
-    /// load is considered by the policy, and `before` are the states of the previous pickers.
+    /// Finds the endpoints in slow start; `None` when there is none. `offers` is how often the policy considers an idle
+    /// endpoint, relative to its share, and `before` are the states of the previous pickers.
     pub(super) fn build(rule: &SlowStart, offers: f64, set: &EndpointSet, before: &[&Self]) -> Option<Self> {
         let clock = set.snapshot().ejections().clock();
         let (now, wall) = (clock.exact() as i64, clock.wall() as i64);
@@ -89,7 +89,7 @@ impl SlowStartState {
             let Some(started) = member.endpoint().started() else { continue };
             let key = member.stats().key();
             let began = match seen.get(&key) {
-                // Independent of clock steps once it was seen.
+                // Keep the start computed earlier, so that steps of the wall clock have no effect.
                 Some((same, began)) if *same == started => *began,
                 _ => now - (wall - (started as i64).saturating_mul(1000)).max(0),
             };

@@ -1,26 +1,26 @@
 //! Deterministic subsetting: which servers one of many clients connects to, from its ordinal alone.
 //!
-//! Servers stand on a circle, ordered by the slot that the registry assigned, with its bits reversed, else by a hash of the
-//! identity. Client c of C takes k servers in a row, from rank `c·N/C + F` on: evenly spaced starts cover every server equally
-//! often, to one connection, whatever C, N and k are (numbers are fixed point; see the tests).
+//! Servers are placed on a circle, ordered by the slot that the registry assigned, with its bits reversed, else by a
+//! hash of the identity. Client c of C takes k servers in a row, from rank `c·N/C + F` on: evenly spaced starts cover
+//! every server equally often, to one connection, whatever C, N and k are (numbers are fixed point; see the tests).
 //!
 //! When the server of rank r leaves, N becomes N−1 and every start moves by less than one rank, some forward and some
 //! backward. A client loses one connection and no second one as long as those whose servers include the lost one never
 //! move their start forward. With `E = F' − F + F/N` that holds for all clients at once exactly when
-//! `(r+1−N)/N ≤ E ≤ (r+1−k)/N`; a server that comes is the same step backward. The canonical rotation
-//! `F = −Σh − k/2`, h being the places of the servers on the circle in 0..1, stays inside that range when servers stand
+//! `(r+1−N)/N ≤ E ≤ (r+1−k)/N`; a server that joins is the same step in reverse. The canonical rotation
+//! `F = −Σh − k/2`, h being the places of the servers on the circle in 0..1, stays inside that range when servers are
 //! well spread. Where it would not, a [`Subset`] goes as far as it may and catches up later: the bound of one moved
-//! connection per step holds always, and clients agree on F, hence balance, whenever it is canonical.
-//! Pure; called by `candidates`.
+//! connection per step holds always, and clients agree on F, hence balance, whenever it is canonical. Pure; called by
+//! `candidates`.
 
 use super::hash;
 
 /// One whole rank, in fixed point.
 const ONE: i128 = 1 << 32;
-/// Kept away from the ends of the allowed range, for what division cuts off.
+/// The margin to the ends of the allowed range, which absorbs rounding in divisions.
 const MARGIN: i128 = 4;
 
-/// Says which of all clients of a service a client is.
+/// The position of a client among all clients of a service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ordinal {
     /// Its number, below `clients` and different from that of all other clients.
@@ -30,7 +30,7 @@ pub struct Ordinal {
 }
 
 impl Ordinal {
-    /// Serves until the true one is known: a random place among very many.
+    /// Returns a random ordinal among very many clients, for use until the real one is known.
     pub(super) fn random(seed: u64) -> Self {
         Self { ordinal: hash::mix(seed) as u32 >> 1, clients: 1 << 31 }
     }
@@ -158,7 +158,7 @@ mod tests {
         counts.values().copied().max().unwrap_or(0)
     }
 
-    /// The next whole number is the best that can be had; from C·k ≥ 20·N on it is within 5 % of the mean.
+    /// The mean rounded up is the optimum; from C·k ≥ 20·N on it is within 5 % of the mean.
     fn assert_even(connections: &Connections, servers: usize, size: usize) {
         let total = connections.len() * size.min(servers);
         assert!(connections.iter().all(|own| own.len() == size.min(servers)), "all different");
@@ -208,14 +208,14 @@ mod tests {
             assert_even(&connections(&subset, clients), servers as usize, size);
         }
 
-        /// Through any story of servers that come and go, one at a time, however badly they stand: no client ever
-        /// moves more than one connection, and connections stay even.
+        /// For any sequence of single joins and leaves, however unevenly the servers are placed, no client ever moves
+        /// more than one connection, and connections stay even.
         #[test]
         fn one_change_moves_at_most_one_connection(
             clients in 1u32..80, size in 1usize..25, slots: bool, first in proptest::collection::btree_set(0u32..64, 1..64),
             story in proptest::collection::vec(0u32..64, 1..120), narrow: bool,
         ) {
-            // A narrow story keeps to servers that stand close together.
+            // A narrow sequence uses only servers that are close together on the circle.
             let place = |number: u32| match (slots, narrow) {
                 (true, true) => slotted(number * 64),
                 (true, false) => slotted(number),
@@ -241,15 +241,15 @@ mod tests {
             }
         }
 
-        /// Of servers in dense slots of which some left, the rotation is canonical whatever happened before: a client
-        /// that has just started agrees with those that saw it all.
+        /// With dense slots of which some are vacant, the rotation is canonical regardless of history, so a new client
+        /// agrees with older ones.
         #[test]
         fn clients_of_any_age_agree_on_slots(seed: u64, size in 1usize..12) {
             let all: Vec<ServerPlace> = (0..64).map(slotted).collect();
             let mut subset = Subset::default().follow(all.clone(), size);
             for step in 0..20u64 {
                 let left = hash::mix(seed ^ step);
-                // A quarter is away, another one each time.
+                // A different quarter of the servers is absent each time.
                 let known: Vec<ServerPlace> = all.iter().enumerate().filter(|(n, _)| !hash::mix(left ^ *n as u64).is_multiple_of(4)).map(|(_, place)| *place).collect();
                 subset = subset.follow(known.clone(), size);
                 prop_assert_eq!(subset.turn, Subset::default().follow(known, size).turn);

@@ -1,4 +1,4 @@
-//! What holds for every policy behind a balancer, and what each policy guarantees. Time is a manual clock.
+//! The properties of all policies behind a balancer, and the guarantees of each. Time is a manual clock.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,7 +1,7 @@
 //! Gives every living thread a small number, so that a counter can belong to one thread.
 //!
-//! A counter with one owner is advanced by a load and a store; a shared one needs an atomic read-modify-write, which costs
-//! more than the rest of a pick. Numbers of ended threads are given again, the lowest first.
+//! A counter with one owner is advanced by a load and a store; a shared one needs an atomic read-modify-write, which
+//! costs more than the rest of a pick. Numbers of ended threads are reused, the lowest first.
 
 use std::cell::Cell;
 use std::cmp::Reverse;

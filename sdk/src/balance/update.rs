@@ -1,9 +1,9 @@
-//! How a balancer comes to a newer snapshot: the snapshot counts at once, its picker follows.
+//! Updates a balancer: a new snapshot takes effect at once, and its picker is built afterwards.
 //!
-//! Until the new picker is built, the one in force goes on, and each pick leaves out endpoints that the newest snapshot no
-//! longer allows. Pickers are built one at a time, on the thread that publishes and never on one that picks; changes that
-//! arrive meanwhile share the next picker. Where no endpoint of the picker in force is left, snapshot and picker are
-//! published together, so that no call fails in between.
+//! Until the new picker is built, the current one stays in use, and each pick leaves out endpoints that the newest
+//! snapshot no longer allows. Pickers are built one at a time, on the thread that publishes and never on one that
+//! picks; changes that arrive meanwhile share the next picker. Where no endpoint of the current picker is left,
+//! snapshot and picker are published together, so that no call fails in between.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use super::subset::Ordinal;
 use crate::catalog::Snapshot;
 
 impl Balancer {
-    /// Publishes a newer snapshot, builds its picker on the calling thread, and confirms it. On return picks go by this
+    /// Publishes a newer snapshot, builds its picker on the calling thread, and confirms it. On return picks use this
     /// snapshot or a newer one. An older snapshot is ignored; returns whether it was taken.
     pub fn publish(&self, snapshot: Arc<Snapshot>) -> bool {
         let taken = self.update(snapshot);
@@ -37,7 +37,8 @@ impl Balancer {
         true
     }
 
-    /// Builds the picker of the newest snapshot, unless it is in force. May take milliseconds, for a large ring seconds.
+    /// Builds the picker of the newest snapshot, unless it is already built. May take milliseconds, for a large ring
+    /// seconds.
     pub(crate) fn build_picker(&self) {
         let shared = &self.shared;
         let mut subset = shared.building.lock();
@@ -60,8 +61,8 @@ impl Balancer {
         }
     }
 
-    /// Tells which of all clients of the service this one is, so that [`subset`](super::BalancerSettings::subset) spreads
-    /// them evenly. Until then a balancer takes a random place.
+    /// Sets this client's ordinal among the clients of the service, so that [`subset`](super::BalancerSettings::subset)
+    /// spreads them evenly. Until then a balancer takes a random place.
     pub fn set_ordinal(&self, client: Ordinal) {
         let mut newest = self.shared.newest.lock();
         if newest.client != client {

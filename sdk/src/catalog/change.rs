@@ -47,7 +47,7 @@ impl Change {
         }
     }
 
-    /// Reports whether the snapshots list the same.
+    /// Reports whether the snapshots list the same endpoints.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.added.is_empty() && self.removed.is_empty() && self.updated.is_empty()

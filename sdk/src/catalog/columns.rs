@@ -1,4 +1,4 @@
-//! Arrays of numbers by position: what policies read of every endpoint without visiting it.
+//! Arrays of numbers by position: the values that policies read without following a pointer to each endpoint.
 //!
 //! Successive snapshots share an array until one of its numbers changes. Used by `snapshot` only.
 
@@ -21,7 +21,7 @@ pub(super) struct Columns {
 }
 
 impl Columns {
-    /// Returns the weights that count; 0 for endpoints that are not eligible, and at vacant positions.
+    /// Returns the effective weights; 0 for endpoints that are not eligible, and at vacant positions.
     #[inline]
     pub(super) fn weights(&self) -> &[u32] {
         &self.weights

@@ -3,7 +3,7 @@
 //! An endpoint keeps its position, a small number, as long as it is known; arrays by position hold what policies read.
 //! They are cut into chunks that successors share, so that one changed row costs one chunk and a few copied arrays of
 //! numbers, however many endpoints there are. Statistics are passed on to the next snapshot. A snapshot decides which
-//! endpoints are eligible by what the registry says (health and weight); ejections are checked at the pick. Built off
+//! endpoints are eligible according to the registry (health and weight); ejections are checked at the pick. Built off
 //! the request path; read by `balance`.
 
 use std::cmp::Ordering;
@@ -14,7 +14,7 @@ use super::columns::Columns;
 use super::members::Members;
 use crate::endpoint::{Clock, Ejection, EjectionState, Endpoint, EndpointLoad, EndpointStats, LoadTable, ProbePool};
 
-/// Vacant positions that are always accepted; beyond that a set that has shrunk to half is renumbered.
+/// The number of vacant positions that is always tolerated; above it, a set that has shrunk to half is renumbered.
 const VACANT_MIN: usize = 64;
 
 /// Holds the endpoints of one service at one index.
@@ -30,7 +30,7 @@ pub struct Snapshot {
     vacant: Arc<[u32]>,
     columns: Columns,
     /// Positions of the eligible endpoints, in order. Empty when that is every position, so that the usual case costs
-    /// no load.
+    /// no memory read.
     eligible: Box<[u32]>,
     eligible_len: u32,
     ejections: Arc<EjectionState>,
@@ -39,13 +39,13 @@ pub struct Snapshot {
 }
 
 impl Snapshot {
-    /// Builds the snapshot before the first answer: no endpoint, index 0, default ejection, process clock.
+    /// Builds the snapshot before the first response: no endpoint, index 0, default ejection, process clock.
     #[must_use]
     pub fn empty(service: &str) -> Self {
         Self::empty_with(service, Ejection::default(), Clock::process())
     }
 
-    /// Builds the snapshot before the first answer, with settings that all successors keep.
+    /// Builds the snapshot before the first response, with settings that all successors keep.
     #[must_use]
     pub fn empty_with(service: &str, ejection: Ejection, clock: Clock) -> Self {
         let ejections = Arc::new(EjectionState::new(ejection, clock));
@@ -65,7 +65,7 @@ impl Snapshot {
         }
     }
 
-    /// Builds the successor from all rows of an answer. An endpoint with the same id, node and address keeps its
+    /// Builds the successor from all rows of a response. An endpoint with the same id, node and address keeps its
     /// statistics; one with another address starts with new ones. Of two rows with one identity the later one counts.
     #[must_use]
     pub fn next(&self, rows: impl IntoIterator<Item = Endpoint>, index: u64) -> Self {
@@ -108,7 +108,7 @@ impl Snapshot {
         gone.sort_unstable();
         gone.dedup();
         let put: Vec<_> = put.into_iter().map(|row| (self.position(row.identity()), row)).collect();
-        // An endpoint that is named on both sides stays.
+        // An endpoint that is both put and removed stays.
         gone.retain(|at| put.iter().all(|(before, _)| *before != Some(*at)));
         self.succeed(put, &gone, index)
     }
@@ -234,7 +234,7 @@ impl Snapshot {
         &self.service
     }
 
-    /// Returns the registry's index of the answer, which may go back when the registry lost its data.
+    /// Returns the registry's index of the response, which may go back when the registry lost its data.
     #[must_use]
     pub fn index(&self) -> u64 {
         self.index
@@ -271,14 +271,14 @@ impl Snapshot {
         self.member(position).map(|member| &**member.stats())
     }
 
-    /// Returns what policies read of the endpoint at `position`, if there is one.
+    /// Returns the load of the endpoint at `position`, if there is one.
     #[inline]
     #[must_use]
     pub fn load(&self, position: usize) -> Option<&EndpointLoad> {
         self.loads.get(self.columns.cell(position)?)
     }
 
-    /// Returns the weight that counts at each position: 0 for critical and drained endpoints, and at vacant positions.
+    /// Returns the effective weight at each position: 0 for critical and drained endpoints, and at vacant positions.
     #[inline]
     #[must_use]
     pub fn weights(&self) -> &[u32] {
@@ -298,7 +298,7 @@ impl Snapshot {
         &self.order
     }
 
-    /// Returns the number of endpoints that may be called by what the registry says.
+    /// Returns the number of endpoints that may be called according to the registry.
     #[inline]
     #[must_use]
     pub fn eligible_len(&self) -> u32 {

@@ -73,8 +73,8 @@ fn a_slot_is_what_the_registry_says() {
 }
 
 proptest! {
-    /// Whether updates are whole answers or changes, the successor equals a snapshot built from the same rows, and endpoints that
-    /// stayed keep their statistics.
+    /// Whether updates are whole responses or changes, the successor equals a snapshot built from the same rows, and
+    /// endpoints that stayed keep their statistics.
     #[test]
     fn changes_add_up(steps in proptest::collection::vec((any::<bool>(), proptest::collection::btree_map(0u16..300, 0u32..3, 0..250)), 1..8)) {
         let mut rows: BTreeMap<u16, u32> = BTreeMap::new();

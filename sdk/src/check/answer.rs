@@ -1,11 +1,11 @@
-//! The answer that a probe received, and the name with which probes identify themselves.
+//! The response that a probe received, and the name with which probes identify themselves.
 
 use callboard_proto::CheckStatus;
 
 /// The user agent of probes. Servers know this name and exclude it from their logs.
 pub(crate) const USER_AGENT: &str = "Consul Health Check";
 
-/// The answer of a probe.
+/// The response of a probe.
 #[derive(Debug)]
 pub(crate) struct Answer {
     pub(super) status: CheckStatus,

@@ -1,8 +1,8 @@
-//! Why a probe received no answer, as the text of its output.
+//! Why a probe received no response, as the text of its output.
 
 use std::{fmt, io};
 
-/// Why a probe received no answer.
+/// Why a probe received no response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Fault(pub(crate) String);
 

@@ -184,11 +184,11 @@ fn status_line(response: &Response<Incoming>) -> String {
     format!("{} {words}", status.as_u16()).trim_end().to_owned()
 }
 
-/// Reads the beginning of a body. If the body is incomplete, or does not end in time, the status still counts: some health
-/// URLs answer with a stream of events.
+/// Reads the beginning of a body. If the body is incomplete, or does not end in time, the status still counts: some
+/// health URLs respond with a stream of events.
 async fn read(mut body: Incoming, max: usize, deadline: Instant) -> String {
     let now = Instant::now();
-    // Before the deadline of the whole run, which would make the check critical.
+    // Stop before the deadline of the whole run, which would make the check critical.
     let until = now + deadline.saturating_duration_since(now).mul_f64(0.9);
     let mut kept = Vec::new();
     while kept.len() < max {

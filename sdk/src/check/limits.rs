@@ -1,8 +1,8 @@
 //! Service-quality limits: an instance can respond and still be too slow or fail too often.
 //!
-//! Decides which figures exceed their limits and how that worsens the status; limits never improve it. Pure: latencies
-//! and figures are arguments, in seconds, bytes, cores, requests per second and shares. Used by the runner for each
-//! run, and by control nodes for the figures of heartbeats.
+//! Decides which metrics exceed their limits and how that worsens the status; limits never improve it. Pure: latencies
+//! and metrics are arguments, in seconds, bytes, cores, requests per second and shares. Used by the runner for each
+//! run, and by control nodes for the metrics of heartbeats.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -59,7 +59,7 @@ pub struct Quality {
 }
 
 impl Quality {
-    /// Builds it without latencies.
+    /// Builds the state without latencies.
     #[must_use]
     pub fn new(limits: Limits) -> Quality {
         let window = Window::new(limits.latency.map_or(1, |latency| latency.window));
@@ -72,14 +72,14 @@ impl Quality {
         &self.limits
     }
 
-    /// Adds the latency of a run in seconds. A run without an answer has no latency; its status counts.
+    /// Adds the latency of a run in seconds. A run without a response has no latency; its status counts.
     pub fn observe(&mut self, latency: f64) {
         if self.limits.latency.is_some() {
             self.window.push(latency);
         }
     }
 
-    /// Returns the figures that exceed their limits. Unknown figures exceed none.
+    /// Returns the metrics that exceed their limits. Unknown metrics exceed none.
     ///
     /// `figures.latency` is ignored: latencies count when they are [observed](Quality::observe).
     #[must_use]
@@ -97,7 +97,7 @@ impl Quality {
         latency.into_iter().chain(plain.into_iter().flatten()).collect()
     }
 
-    /// Worsens a result by the limits. The output then begins with a line that names each figure and its limit, such as
+    /// Worsens a result by the limits. The output then begins with a line that names each metric and its limit, such as
     /// `latency p99 312ms > 200ms (critical)`.
     #[must_use]
     pub fn judge(&self, figures: &Figures, status: CheckStatus, output: String) -> (CheckStatus, String) {
@@ -110,7 +110,7 @@ impl Quality {
     }
 }
 
-/// A measured figure.
+/// A measured metric.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum Figure {
     /// A percentile of the latency, in seconds.
@@ -122,16 +122,16 @@ pub enum Figure {
     Memory,
     /// CPU, in cores.
     Cpu,
-    /// Requests per second; the only figure that must not be too low.
+    /// Requests per second; the only metric that must not be too low.
     Throughput,
     /// Share of failed requests, 0 to 1.
     ErrorRate,
 }
 
-/// A figure that exceeds its limit.
+/// A metric that exceeds its limit.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Breach {
-    /// The figure.
+    /// The metric.
     pub figure: Figure,
     /// Its value.
     pub value: f64,
@@ -169,7 +169,7 @@ impl fmt::Display for Breach {
     }
 }
 
-/// Formats a figure with its unit.
+/// Formats a metric with its unit.
 fn shown(figure: Figure, value: f64, digits: usize) -> String {
     let scaled = |units: &[(f64, &str)]| {
         let fits = units.iter().find(|(size, _)| value.abs() >= *size).or(units.last());

@@ -43,7 +43,7 @@ mod probe_tests;
 
 pub use probe::{Context, Report, probe};
 
-// Only for our own programs, as the hidden modules.
+// Internals, public for the other crates of this workspace and for programs written for earlier releases.
 #[doc(hidden)]
 pub use self::{
     closure::Closure,

@@ -20,7 +20,7 @@ pub(crate) struct Tail {
 }
 
 impl Tail {
-    /// Builds it for a stream of which at most `max` bytes are kept.
+    /// Builds the buffer for a stream of which at most `max` bytes are kept.
     pub(crate) fn new(max: usize) -> Tail {
         Tail { kept: VecDeque::new(), max, total: 0 }
     }

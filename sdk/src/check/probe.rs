@@ -23,7 +23,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// The default timeout of a script.
 const SCRIPT_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// What all checks of a process share. Build it once and clone it.
+/// The state that all checks of a process share. Build it once and clone it.
 #[derive(Debug, Clone, Default)]
 pub struct Context {
     tls: Arc<TlsClients>,
@@ -59,7 +59,7 @@ pub struct Report {
     pub status: CheckStatus,
     /// The output.
     pub output: String,
-    /// The time until the answer; none without an answer.
+    /// The time until the response; none without a response.
     pub latency: Option<Duration>,
 }
 

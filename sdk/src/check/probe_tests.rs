@@ -78,7 +78,7 @@ async fn request(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<String> {
     Ok(head + std::str::from_utf8(&body).unwrap())
 }
 
-/// A server that answers each request with the result of `answer`.
+/// A server that responds to each request with the result of `answer`.
 async fn server(answer: impl Fn(&str) -> String + Send + 'static) -> String {
     let (listener, address) = listener().await;
     tokio::spawn(async move {
@@ -288,7 +288,7 @@ enum Says {
     Status(&'static str, &'static str),
 }
 
-/// Answers the health requests of one HTTP/2 connection. The service `down` is not serving, others are unknown.
+/// Serves the health requests of one HTTP/2 connection. The service `down` is not serving, others are unknown.
 async fn serve_h2(stream: impl AsyncRead + AsyncWrite + Unpin) {
     let Ok(mut connection) = h2::server::handshake(stream).await else { return };
     while let Some(Ok((request, mut respond))) = connection.accept().await {

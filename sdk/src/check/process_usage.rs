@@ -14,7 +14,7 @@ pub use linux::listener;
 #[cfg(target_os = "linux")]
 pub use linux::read;
 
-/// Why the figures of a process are unknown.
+/// Why the metrics of a process are unknown.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ProcessError {

@@ -1,7 +1,7 @@
 //! Runs one check periodically and reports its status.
 //!
 //! There is one task per check. `schedule` decides when it runs and what several results in a row mean, `limits`
-//! applies first, so that a figure beyond its limit counts like any other bad result. Runs of one check never overlap:
+//! applies first, so that a metric beyond its limit counts like any other bad result. Runs of one check never overlap:
 //! the interval starts at the end of a run. Used by control nodes, sidecars and applications, which receive the results
 //! in a sink.
 
@@ -19,7 +19,7 @@ use super::probe::{Context, Report, call, probe};
 use super::process_usage::{ProcessError, ProcessMonitor, Usage};
 use super::schedule::{Debounce, Step, first_delay, pause};
 
-/// What differs from the previous verdict.
+/// The change since the previous verdict.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum News {
     /// The status, and perhaps the output.
@@ -37,9 +37,9 @@ pub struct Verdict {
     pub status: CheckStatus,
     /// The output of the run that led to this status.
     pub output: Text,
-    /// What differs from the previous verdict.
+    /// The change since the previous verdict.
     pub news: News,
-    /// The time until the answer of this run; none without an answer.
+    /// The time until the response of this run; none without a response.
     pub latency: Option<Duration>,
 }
 
@@ -103,8 +103,8 @@ impl Runner {
         self
     }
 
-    /// Sets the figures that the application reports. The latest ones apply at each run, and take precedence over
-    /// figures read from the process.
+    /// Sets the metrics that the application reports. The latest ones apply at each run, and take precedence over
+    /// metrics read from the process.
     #[must_use]
     pub fn with_figures(mut self, figures: watch::Receiver<Figures>) -> Runner {
         self.figures = Some(figures);
@@ -168,7 +168,7 @@ impl Runner {
         news
     }
 
-    /// Returns the current figures of the instance, and why some are unknown.
+    /// Returns the current metrics of the instance, and why some are unknown.
     async fn figures(&mut self) -> (Figures, Option<ProcessError>) {
         let mut figures = self.figures.as_ref().map(|figures| *figures.borrow()).unwrap_or_default();
         let limits = self.quality.limits();

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use callboard_proto::CheckStatus;
 use callboard_proto::definition::{INTERVAL_MIN, REAP_AFTER_MIN, Thresholds};
 
-/// The longest first delay of a check with the shortest interval. It must have run within 1.5 s of its registration,
+/// The maximum first delay of a check with the shortest interval. It must have run within 1.5 s of its registration,
 /// which leaves a second for the run.
 const FIRST_DELAY_OF_SHORTEST: Duration = Duration::from_millis(500);
 

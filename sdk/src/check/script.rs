@@ -53,7 +53,7 @@ fn grade(status: ExitStatus) -> CheckStatus {
 
 fn start(args: &[Text], hidden: &[&str]) -> io::Result<(Group, Receiver)> {
     let (reader, writer) = io::pipe()?;
-    // Before the program starts, because afterwards an error would leave it running unobserved.
+    // Register the pipe before the program starts, because afterwards an error would leave it running unobserved.
     let pipe = Receiver::from_owned_fd(OwnedFd::from(reader))?;
     let args: Vec<&str> = args.iter().map(|arg| &**arg).collect();
     let mut command = Command::new(args[0]);

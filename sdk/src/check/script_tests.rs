@@ -109,7 +109,8 @@ async fn a_cancelled_run_ends_with_its_children() {
 async fn a_child_left_behind_does_not_hold_up_the_result() {
     let folder = tempfile::tempdir().unwrap();
     let path = lifeline(folder.path());
-    // Both ends at the same time, so that neither opening nor reading waits: the child reads until this one closes.
+    // Open both ends at the same time, so that neither opening nor reading waits: the child reads until this one
+    // closes.
     let held = File::options().read(true).write(true).open(&path).unwrap();
     let script = format!("echo started; (read line <{path}) & exit 0");
     is(sh(&script, Duration::from_secs(1000)).await, Passing, "started\n");

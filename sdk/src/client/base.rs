@@ -1,7 +1,7 @@
-//! What all parts of a client share, and what background tasks may hold.
+//! The state that all parts of a client share, and that background tasks may hold.
 //!
 //! It holds nothing that was started for a caller (watches, heartbeats, rules); [`super::Client`] does. So a background
-//! task can hold it without keeping alive what ends the task.
+//! task can hold it without keeping alive the guard that ends the task.
 
 use std::sync::Arc;
 
@@ -36,7 +36,7 @@ pub(super) struct Base {
 }
 
 impl Base {
-    /// Builds it from the settings. Opens no connection.
+    /// Builds the shared state from the settings. Opens no connection.
     ///
     /// # Errors
     /// [`Error::Config`] when a setting cannot be used.

@@ -1,4 +1,4 @@
-//! The handle itself: what it starts for its callers, and how it ends.
+//! The client handle: starts watches, balancers and registrations, and shuts them down.
 
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock, Weak};
@@ -23,7 +23,7 @@ use crate::watch::{Watch, WatchHandle, WatchView};
 /// Timeout for opening a heartbeat connection. Short, so that the next attempt follows soon where packets are dropped.
 const HEARTBEAT_CONNECT_MAX: Duration = Duration::from_secs(1);
 
-/// How long a service stays watched after its last handle was dropped, at least.
+/// The minimum time for which a service stays watched after its last handle is dropped.
 const RECENT: Duration = Duration::from_secs(30);
 
 /// A client of the registry. Clones are the same client. Must be used within a tokio runtime.
@@ -33,7 +33,7 @@ pub struct Client {
     started: Arc<Started>,
 }
 
-/// What a client started for its callers. Ends with the last clone of the client.
+/// The tasks and watches that a client has started. They end with the last clone of the client.
 #[derive(Default)]
 struct Started {
     // Set by the first registration: the thread that sends heartbeats, over its own connections.

@@ -1,12 +1,12 @@
-//! TLS between services: see [`crate::mesh`].
+//! Mutual TLS: see [`crate::mesh`].
 
 use super::handle::Client;
 use crate::error::Error;
 use crate::mesh::Mesh;
 
 impl Client {
-    /// Obtains the identity of a service, for TLS with other services: a certificate of the registry's authority, which is
-    /// renewed while there is a handle to it. Needs the right to register the service.
+    /// Obtains the identity of a service, for mutual TLS: a certificate from the registry's CA, which is renewed while
+    /// there is a handle to it. Needs the right to register the service.
     ///
     /// ```no_run
     /// use callboard::balance::Policy;

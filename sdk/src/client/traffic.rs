@@ -22,12 +22,12 @@ use crate::endpoint::{EjectionState, EndpointKey};
 use crate::error::Error;
 use crate::registry::{Api, Idempotency, decode, encode};
 
-/// The caller of a client that has no name and registers nothing.
+/// The caller name of a client that has no name and registers nothing.
 const UNNAMED: &str = "unnamed";
 /// The pause after a server refused a summary or does not know the route, in milliseconds.
 const PAUSE_MAX_MS: u32 = 300_000;
 
-/// What a summary is made of besides the endpoints' counters.
+/// The inputs of a summary other than the endpoints' counters.
 #[derive(Default)]
 pub(super) struct Traffic {
     /// The service that makes the calls.
@@ -47,7 +47,7 @@ struct Source {
 /// as ejected until it is dropped.
 #[derive(Default)]
 struct Seen {
-    /// The keys belong to it, and begin again when the service is watched again.
+    /// The service state that the endpoint keys belong to. Keys restart when the service is watched again.
     state: Weak<EjectionState>,
     endpoints: HashMap<EndpointKey, [u64; 3]>,
 }

@@ -24,7 +24,7 @@ pub(super) struct WatchedServices(Mutex<Services>);
 struct Services {
     // By lower-case name.
     live: HashMap<String, Weak<WatchHandle>>,
-    // Services that were watched lately. What was learnt about them stays for a while after the last handle is dropped.
+    // Services that were watched lately. Their statistics stay for a while after the last handle is dropped.
     recent: HashMap<String, Arc<WatchHandle>>,
     // Services with balancers. A balancer cannot report that it is dropped, so these are watched until they are
     // forgotten.
@@ -162,7 +162,7 @@ pub(super) fn join_group(base: &Base, key: &str, handle: &WatchHandle) {
         return;
     }
     let group = ClientGroup {
-        // Without the client: the task must not keep alive what ends it.
+        // A handle without the client, which the task must not keep alive.
         registry: base.registry.clone(),
         service: key.to_owned(),
         shared: handle.shared.clone(),

@@ -159,14 +159,14 @@ impl ClientBuilder {
         self
     }
 
-    /// Sets the folder for cache files. They contain the last good response of each watched service, for a start while
-    /// no server responds. When unset, nothing is saved.
+    /// Sets the directory for cache files. They contain the last good response of each watched service, for a start
+    /// while no server responds. When unset, nothing is saved.
     pub fn cache_dir(mut self, path: impl Into<PathBuf>) -> Self {
         self.cache_dir = Some(path.into());
         self
     }
 
-    /// Sets whether any server may answer watches instead of the leader. On by default, which relieves the leader and
+    /// Sets whether any server may serve watches instead of the leader. On by default, which relieves the leader and
     /// works without one.
     pub fn stale_reads(mut self, on: bool) -> Self {
         self.stale_reads = on;
@@ -212,7 +212,7 @@ impl ClientBuilder {
         self
     }
 
-    /// Sets how long a server may wait before it answers a blocking query, 60 s by default, at most 10 minutes. A
+    /// Sets how long a server may wait before it responds to a blocking query, 60 s by default, at most 10 minutes. A
     /// connection that broke silently is noticed after this time.
     pub fn wait(mut self, time: Duration) -> Self {
         self.wait = time;
@@ -237,7 +237,7 @@ impl ClientBuilder {
         self
     }
 
-    /// Sets how long the first calls to a service wait for the registry's first answer, 2 s by default.
+    /// Sets how long the first calls to a service wait for the registry's first response, 2 s by default.
     pub fn discover_timeout(mut self, time: Duration) -> Self {
         self.discover_timeout = time;
         self

@@ -36,7 +36,7 @@ impl ClientBuilder {
         Self::from_variables(&variable)
     }
 
-    /// Fills in what is not set yet from the variables for the connection to the servers: the first table of
+    /// Fills in the missing settings from the variables for the connection to the servers: the first table of
     /// [`Self::from_env`]. `…_HTTP_SSL` also applies to servers that were set before.
     pub fn or_env(self) -> Self {
         self.or_variables(&variable)
@@ -151,7 +151,7 @@ pub fn token_from_env() -> Result<Option<String>, Error> {
     token(&variable).map_err(|reason| Error::Config { setting: "environment", reason })
 }
 
-/// Of one prefix the file takes precedence, and Callboard's variables over Consul's.
+/// A token file takes precedence over a token with the same prefix, and Callboard's variables over Consul's.
 fn token(read: Read<'_>) -> Result<Option<String>, String> {
     for prefix in ["CALLBOARD", "CONSUL"] {
         let filled = |name: &str| read(&format!("{prefix}_{name}")).filter(|text| !text.is_empty());

@@ -7,6 +7,6 @@ mod environment;
 
 pub use builder::{ClientBuilder, SERVER_DEFAULT};
 pub use environment::token_from_env;
-// Only for our own programs.
+// Internals, public for the other crates of this workspace and for programs written for earlier releases.
 #[doc(hidden)]
 pub use environment::variable_in_use;

@@ -11,7 +11,7 @@ use std::sync::{Arc, OnceLock};
 use std::thread::{self, Thread};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-/// Microseconds in the millisecond at which clocks begin, so that 0 can mean "never".
+/// The microseconds in one millisecond. Clocks start at this value, so that 0 can mean "never".
 const MICROS: u64 = 1000;
 /// The interval at which the thread updates the clock.
 const TICK: Duration = Duration::from_millis(5);
@@ -152,7 +152,7 @@ fn refresh() -> u64 {
 fn spawn_ticker() -> Option<Thread> {
     let spawned = thread::Builder::new().name("callboard-clock".into()).stack_size(64 * 1024).spawn(|| {
         loop {
-            // One more refresh happens after the need has passed, so the last waiter sees its time come.
+            // Refresh once more after the last deadline, so that its waiter sees it pass.
             let now = refresh();
             if now > NEEDED_UNTIL.load(SeqCst) {
                 thread::park();

@@ -14,17 +14,17 @@ use super::recent_calls::{History, RecentCalls, Verdict};
 /// Holds the settings of passive ejection.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Ejection {
-    /// Calls in a row that fail or time out on open connections and eject an endpoint, unless its peers fail alike. With
-    /// [`Self::outliers`], half as many are enough where they set it clearly apart. A refused connection ejects it at
-    /// once: the endpoint does not listen, and no request was lost.
+    /// The number of consecutive failures or timeouts on open connections that ejects an endpoint, unless its peers
+    /// fail alike. With [`Self::outliers`], half as many are enough where they set it clearly apart. A refused
+    /// connection ejects it at once: the endpoint does not listen, and no request was lost.
     pub failures_max: u32,
     /// The duration of the first ejection; doubled with each further one that no success interrupts.
     pub pause_base: Duration,
-    /// The longest ejection.
+    /// The maximum ejection.
     pub pause_max: Duration,
-    /// How many of a service's eligible endpoints may be ejected at once for failed calls, in percent; one always may,
-    /// unless this is 0. When calls to all endpoints fail, the endpoints are rarely the cause, and the rest has to
-    /// carry the load. Refused connections do not count: a call to such an endpoint is certain to fail.
+    /// The maximum share of a service's eligible endpoints that may be ejected at once for failed calls, in percent;
+    /// one always may, unless this is 0. When calls to all endpoints fail, the endpoints are rarely the cause, and the
+    /// rest has to carry the load. Refused connections do not count: a call to such an endpoint is certain to fail.
     pub share_max: u32,
     /// Outlier detection; `None` disables it.
     pub outliers: Option<Outliers>,
@@ -99,7 +99,7 @@ pub struct EjectionState {
     rule: Ejection,
     clock: Clock,
     marked: AtomicU32,
-    /// Of the marked, the soft ejections.
+    /// The number of marked endpoints whose ejection is soft.
     soft: AtomicU32,
     /// The number of eligible endpoints, of which `share_max` is a share.
     eligible: AtomicU32,

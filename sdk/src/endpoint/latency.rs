@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 pub struct Latency(AtomicU64);
 
 impl Latency {
-    /// After so many milliseconds a sample has lost 63 % of its influence.
+    /// The time after which a sample has lost 63 % of its influence, in milliseconds.
     pub const TAU: f32 = 10_000.0;
 
     /// Returns the average in microseconds; 0 before the first sample.
@@ -30,7 +30,7 @@ impl Latency {
     #[inline]
     #[must_use]
     pub fn faded(&self, now: u64) -> f32 {
-        /// The bits of one halving, per millisecond that it takes.
+        /// The decrease of the float's bit pattern per millisecond of decay.
         const BITS_PER_MILLI: u64 =
             ((1u32 << (f32::MANTISSA_DIGITS - 1)) as f32 / (Latency::TAU * std::f32::consts::LN_2)) as u64;
         let seen = self.0.load(Relaxed);

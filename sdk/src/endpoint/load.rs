@@ -1,5 +1,5 @@
-//! What a pick reads of one endpoint, in four words: calls in flight, how long they take, what the server reports of
-//! itself, and until when it is ejected.
+//! The state of one endpoint that picks read, in four words: calls in flight, how long they take, what the server
+//! reports of itself, and until when it is ejected.
 //!
 //! All other statistics are in `stats`. The loads of one service lie in a `load_table`.
 
@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use super::Latency;
 
-/// One more call in the upper 40 bits, one more in flight in the lower 24, by one instruction.
+/// Adds one call (upper 40 bits) and one in flight (lower 24 bits) in a single instruction.
 const ONE_CALL: u64 = (1 << IN_FLIGHT_BITS) | 1;
 const IN_FLIGHT_BITS: u32 = 24;
 const IN_FLIGHT_MASK: u64 = (1 << IN_FLIGHT_BITS) - 1;
@@ -75,7 +75,7 @@ impl EjectionMark {
     }
 }
 
-/// Holds what a pick reads of one endpoint. Every call writes the first two words.
+/// The state of one endpoint that picks read. Every call writes the first two words.
 #[derive(Debug, Default)]
 #[repr(C, align(32))]
 pub struct EndpointLoad {
@@ -125,7 +125,6 @@ impl EndpointLoad {
     pub fn note_report(&self, load: Load, now: u64) {
         let in_flight = u64::from(load.in_flight.min(u32::from(u16::MAX)));
         let latency = u64::from(load.latency / REPORT_LATENCY_UNIT).min(REPORT_MASK);
-        // A word of nothing means never; the report of an idle server at time zero moves on by one.
         let word = in_flight << 48 | latency << REPORT_TIME_BITS | now & REPORT_MASK;
         // 0 means no report, so the report of an idle server at time zero is stored as 1.
         self.report.store(word.max(1), Relaxed);
@@ -161,7 +160,8 @@ impl EndpointLoad {
         EjectionMark(self.mark.load(Relaxed))
     }
 
-    /// Replaces the mark that was read; false when another thread changed it in between, by equally recent news.
+    /// Replaces the mark that was read; false when another thread changed it in between, with equally recent
+    /// information.
     pub(super) fn settle(&self, seen: EjectionMark, next: EjectionMark) -> bool {
         self.mark.compare_exchange(seen.0, next.0, Relaxed, Relaxed).is_ok()
     }

@@ -13,7 +13,7 @@ use super::{EjectionState, EndpointLoad};
 
 /// Cells per block; a power of two, so that finding one is a shift and a mask.
 const BLOCK: usize = 64;
-/// The first so many endpoints have a cache line each.
+/// The number of endpoints that get a cache line each.
 const APART: u32 = 64;
 
 /// Marks a position without a cell.

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use super::tally::Tally;
 
-/// An outlier's success rate is at least so many standard errors below the mean.
+/// The minimum distance of an outlier's success rate below the mean, in standard errors.
 const STANDARD_ERRORS: f64 = 5.0;
 
 /// Holds the settings of outlier detection. While it is on, an endpoint is also compared with its peers after each
@@ -18,23 +18,25 @@ const STANDARD_ERRORS: f64 = 5.0;
 pub struct Outliers {
     /// How often endpoints are compared, by the calls since the last comparison.
     pub interval: Duration,
-    /// With fewer endpoints that have enough calls, neither rule ejects any.
+    /// The minimum number of endpoints with enough calls; with fewer, neither rule ejects any.
     pub endpoints_min: u32,
-    /// Calls in the interval from which on a success rate counts.
+    /// The minimum number of calls in an interval for the success rate rule.
     pub rate_calls_min: u32,
-    /// An endpoint is an outlier if its success rate is so many standard deviations below the mean …
+    /// An endpoint is an outlier if its success rate is this many standard deviations below the mean, and
+    /// [`Self::gap_min`] is met.
     pub deviations: f64,
-    /// … and at least so many percentage points below it, by more than chance explains. 0 is Envoy's rule.
+    /// The minimum distance of an outlier's success rate below the mean, in percentage points; it must also exceed what
+    /// chance explains. 0 is Envoy's rule.
     pub gap_min: u32,
-    /// Calls in the interval from which on a failure percentage counts.
+    /// The minimum number of calls in an interval for the failure percentage rule.
     pub share_calls_min: u32,
-    /// An endpoint is an outlier if so many of its calls failed, in percent, and less than half as many of the others'.
-    /// Above 100 disables this rule.
+    /// An endpoint is an outlier if at least this percentage of its calls failed, and the others' percentage is less
+    /// than half as high. Above 100 disables this rule.
     pub share_failed: u32,
     /// The duration of the first ejection; doubled with each further one, and halved again by each interval without
     /// one.
     pub pause_base: Duration,
-    /// The longest ejection.
+    /// The maximum ejection.
     pub pause_max: Duration,
 }
 

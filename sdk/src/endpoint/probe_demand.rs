@@ -34,8 +34,8 @@ impl ProbeDemand {
         self.picks.load(Relaxed)
     }
 
-    /// Registers the caller as the one prober, to be woken by the first pick after [`Self::sleep`]. False when there is
-    /// one.
+    /// Registers the caller as the one prober, to be woken by the first pick after [`Self::sleep`]. Returns false if
+    /// there already is one.
     pub(super) fn employ(&self) -> bool {
         !self.employed.swap(true, SeqCst)
     }

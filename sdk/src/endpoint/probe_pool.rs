@@ -15,20 +15,20 @@ use super::probe_demand::ProbeDemand;
 use super::probe_result::{AGE_MAX, FLIGHT_MAX, PLACES_MAX, POSITIONS_MAX, ProbeResult, Rank, USES_MAX, decode};
 use super::{EndpointStats, Load};
 
-/// Results held at once.
+/// The maximum number of results in the pool.
 const RESULTS_MAX: usize = PLACES_MAX;
 /// Latencies this near to the lowest count as equal, in units of 1/128 of a doubling (a factor of 2.4): they are means
 /// of few samples, and within their noise requests in flight decide better.
 const SLACK: u32 = 160;
-/// No latency: above all that exist.
+/// Marks an unknown latency; greater than every real one.
 const NO_LATENCY: u32 = u32::MAX >> 1;
 /// Fewer results than this are not used.
 const CHOICE_MIN: usize = 2;
-/// Loads from which the threshold of overload is taken.
+/// The number of recent loads from which the overload threshold is computed.
 const SEEN: usize = 64;
-/// Results between two updates of how many picks may use one.
+/// The number of results between two updates of the reuse budget.
 const BUDGET_EVERY: u64 = 16;
-/// One result in so many of a failing endpoint is taken as it is, or its recovery would never be noticed.
+/// One in this many results of a failing endpoint is recorded without a penalty, so that its recovery is noticed.
 const PARDON_EVERY: u64 = 8;
 
 /// Holds the most recent probe results of one service.
@@ -54,7 +54,7 @@ pub struct ProbePool {
     picked: AtomicU64,
 }
 
-/// A usable result in its present state.
+/// A usable result in its current state.
 #[derive(Clone, Copy, Debug)]
 struct UsableResult {
     result: ProbeResult,
@@ -299,7 +299,7 @@ impl ProbePool {
         let before = self.seen[noted as usize % SEEN].swap(in_flight, Relaxed);
         let threshold = self.threshold.load(Relaxed);
         if noted >= SEEN as u64 && before.cmp(&threshold) == in_flight.cmp(&threshold) {
-            // One on the same side came for one that went.
+            // The new load and the one that it replaces are on the same side of the threshold.
             return;
         }
         let count = (noted + 1).min(SEEN as u64) as usize;
@@ -355,8 +355,8 @@ impl ProbePool {
         self.fresh(now).iter().flatten().count()
     }
 
-    /// Registers the caller as the one prober of the pool, to be woken by the first pick after [`Self::sleep`]. False
-    /// when there is one.
+    /// Registers the caller as the one prober of the pool, to be woken by the first pick after [`Self::sleep`]. Returns
+    /// false if there already is one.
     pub(crate) fn employ(&self) -> bool {
         self.demand.employ()
     }

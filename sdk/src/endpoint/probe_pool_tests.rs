@@ -149,7 +149,7 @@ fn the_first_pick_after_a_sleep_wakes() {
     assert!(fleet.pool.employ());
 }
 
-/// What [`ProbePool`] says of itself, word by word; `result` with the uses left of each, 0 for a place without a usable.
+/// A literal implementation of the rule of [`ProbePool`]. Each result has its remaining uses; 0 marks an unusable one.
 fn best_by_definition(result: &[(ProbeResult, u32)], threshold: u32, now: u64) -> Option<usize> {
     struct One {
         in_flight: u32,
@@ -179,7 +179,7 @@ fn best_by_definition(result: &[(ProbeResult, u32)], threshold: u32, now: u64) -
 }
 
 proptest! {
-    /// The first of the ranks is the usable that the definition names, down to the last one.
+    /// The best rank always belongs to the result that the literal rule chooses, until all are used up.
     #[test]
     fn the_best_is_what_the_definition_says(
         result in proptest::collection::vec(
@@ -192,7 +192,7 @@ proptest! {
         pool.threshold.store(threshold, Relaxed);
         pool.newest.store(now, Relaxed);
         let result = result.into_iter().enumerate().map(|(position, (uses, picks, ago, in_flight, latency))| {
-            // Near to one another, it is about the last bits.
+            // Values that are close together exercise the lowest bits.
             let (in_flight, latency) = if narrow { (in_flight % 8, latency % 5000) } else { (in_flight, latency) };
             (ProbeResult::new(position, Load { in_flight, latency }, now - ago, uses), uses.saturating_sub(picks))
         });
@@ -202,7 +202,7 @@ proptest! {
             pool.result[place].store(result.0, Relaxed);
             pool.ranks[place].store(rank.0, Relaxed);
         }
-        // With fewer each time, as they are used up.
+        // Repeat until the results are used up.
         loop {
             pool.rank(&pool.fresh(now), now);
             let due = best_by_definition(&result, threshold, now);

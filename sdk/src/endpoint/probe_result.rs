@@ -11,7 +11,7 @@ pub(super) const AGE_MAX: u64 = 1000;
 pub(super) const FLIGHT_MAX: u32 = (1 << FLIGHT_BITS) - 1;
 /// The cap on the picks that may use one result.
 pub(super) const USES_MAX: u32 = (1 << USES_BITS) - 1;
-/// Endpoints at positions from here on are not in the pool; one less than fits, for [`Rank::NONE`].
+/// The exclusive upper bound of positions in the pool. The highest value that fits is reserved for [`Rank::NONE`].
 pub(super) const POSITIONS_MAX: usize = (1 << POSITION_BITS) - 1;
 /// The number of places in the pool.
 pub(super) const PLACES_MAX: usize = 1 << PLACE_BITS;
@@ -25,7 +25,7 @@ const PLACE_BITS: u32 = 4;
 /// Milliseconds per unit of the time, as a shift: times wrap after 4.096 s.
 const TIME_UNIT: u32 = 2;
 
-/// What an endpoint reported. From the lowest bit: latency, in flight, time, uses, position.
+/// The load that an endpoint reported. From the lowest bit: latency, in flight, time, uses, position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct ProbeResult(pub(super) u64);
 
@@ -84,7 +84,7 @@ impl Rank {
     /// One more in flight, one use less.
     const PICK: u64 = (1 << Self::FLIGHT_SHIFT) - (1 << Self::USES_SHIFT);
 
-    /// Ranks a result in a place, with `uses` left and so many requests in flight by now.
+    /// Ranks a result in a place, with `uses` left and the current number of requests in flight.
     pub(super) fn new(result: ProbeResult, place: usize, uses: u32, in_flight: u32, comes_last: bool) -> Self {
         let word = u64::from(comes_last) << Self::LAST_SHIFT
             | u64::from(in_flight.min(FLIGHT_MAX)) << Self::FLIGHT_SHIFT

@@ -2,7 +2,7 @@
 //!
 //! A call is bad if it failed or was overdue. After a bad call, `stats` asks whether the endpoint's last calls are
 //! explained by the rate at which its peers fail. The test is Page's CUSUM (1954): the likelihood of these calls if the
-//! endpoint failed at half of the calls that its peers answer, over their likelihood if it were like its peers.
+//! endpoint failed at half of the calls that its peers serve, over their likelihood if it were like its peers.
 
 use std::sync::atomic::{AtomicU16, AtomicU32, AtomicU64, Ordering::Relaxed};
 
@@ -10,15 +10,15 @@ use super::response_times::moving_mean;
 
 /// The number of calls that are kept.
 const KEPT: usize = 256;
-/// The peers' rate is also taken from only so many of their last calls, because a common error may just have begun.
+/// The size of a shorter window for the peers' failure rate, because a shared failure may have just begun.
 const WINDOW: u32 = 8;
-/// Peers are taken to fail at least at this rate, which the kept calls cannot tell from none.
+/// The minimum failure rate assumed for peers; the kept calls cannot distinguish it from zero.
 const RATE_MIN: f32 = 0.01;
 /// From this rate on, peers count as failing too.
 const RATE_FAILING: f32 = 0.05;
-/// The odds against chance that make an outlier, for each call seen so far: more calls give chance more occasions.
+/// The odds required to declare an outlier, per call seen so far, because more calls allow more false positives.
 const ODDS_PER_CALL: f32 = 200.0;
-/// The least and the greatest of these odds. At the greatest, chance makes an outlier once in millions of calls.
+/// The minimum and maximum of these odds. At the maximum, a false positive occurs once in millions of calls.
 const ODDS: (f32, f32) = (3_000.0, 700_000.0);
 /// The last calls of an endpoint that is broken beyond doubt: three bad ones.
 const BROKEN: u64 = 0b111;
@@ -46,11 +46,11 @@ pub(super) struct History(pub(super) u64);
 /// How an endpoint compares with its peers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
-    /// It fails clearly more often than they do.
+    /// The endpoint fails clearly more often than its peers.
     Outlier,
-    /// They fail too, and it is not clearly worse.
+    /// The peers fail too, and the endpoint is not clearly worse.
     Alike,
-    /// They do not fail, but its own bad calls are too few to tell.
+    /// The peers do not fail, but the endpoint has too few bad calls to decide.
     Open,
 }
 
@@ -123,8 +123,8 @@ impl RecentCalls {
         }
     }
 
-    /// Marks the peers that are broken, by [`group`], if they are at most half of the peers. They are no measure, or two
-    /// broken endpoints would excuse each other.
+    /// Marks the peers that are broken, by [`group`], if they are at most half of the peers. They are left out of the
+    /// baseline, or two broken endpoints would excuse each other.
     fn broken_minority(&self, is_own: impl Fn(u16) -> bool, peers: u32) -> [bool; 256] {
         let (mut is_seen, mut is_broken, mut broken) = ([false; 256], [false; 256], 0);
         for entry in self.newest_first().filter(|entry| !is_own(*entry)) {

@@ -6,7 +6,7 @@
 
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
 
-/// The mean moves by one part in so many towards each sample.
+/// The inverse of the weight of a new sample in the mean.
 const SAMPLES: u64 = 8;
 
 /// The recent response times of one endpoint. 0 means unknown.
@@ -32,7 +32,7 @@ impl ResponseTimes {
         }
     }
 
-    /// Records a response that was no failure.
+    /// Records a successful response.
     #[inline]
     pub(crate) fn answered(&self, took: u32) {
         self.end_silence();
@@ -53,14 +53,14 @@ impl ResponseTimes {
         }
     }
 
-    /// Records a call without a good response. That would have taken at least `took`, so this can only make the endpoint
-    /// look slower.
+    /// Records a call without a good response. A response would have taken at least `took`, so this can only make the
+    /// endpoint look slower.
     pub(crate) fn failed(&self, took: u32) {
         let mean = self.mean.load(Relaxed);
         if took > mean {
             let floor = self.floor();
             self.push(took.max(floor));
-            // Without a good response the mean stays unknown: the endpoint is no measure for others.
+            // Without a good response the mean stays unknown: the endpoint is no baseline for others.
             if mean != 0 {
                 self.mean.store(moving_mean(mean, took), Relaxed);
             }
@@ -73,13 +73,13 @@ impl ResponseTimes {
         self.before_last.store(u32::MAX, Relaxed);
     }
 
-    /// Returns a time that calls take at least: the shorter of the last two, or the present silence.
+    /// Returns a lower bound of the response time: the shorter of the last two, or the current silence.
     #[inline]
     pub(crate) fn at_least(&self, now: u64) -> u32 {
         self.floor().max(self.silence(now))
     }
 
-    /// Returns the time that a call may well take, which is longer the more its calls differ; 0 before the first good response.
+    /// Returns an upper estimate of the response time, which grows with its variance; 0 before the first good response.
     #[inline]
     pub(crate) fn expected(&self, now: u64) -> u32 {
         match self.mean.load(Relaxed) {

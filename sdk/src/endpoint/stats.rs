@@ -1,4 +1,4 @@
-//! What this process learnt about one endpoint: counts of outcomes, response times, and its last calls.
+//! This process's statistics for one endpoint: counts of outcomes, response times, and its last calls.
 //!
 //! A snapshot passes the statistics on to its successor by instance id and address. Written by the guard of a pick.
 //! `judging` decides about ejections; the part that most policies read is `load`.
@@ -13,7 +13,7 @@ use super::response_times::ResponseTimes;
 use super::tally::Tally;
 use super::{Clock, EjectionState, EndpointLoad, Latency, Load, Report};
 
-/// A cancelled call is overdue if it waited so much longer than calls to its service usually do, in microseconds.
+/// The margin over the service's usual response time after which a cancelled call is overdue, in microseconds.
 const OVERDUE_MARGIN: u32 = 1_000;
 
 /// Identifies an endpoint of one service within this process, across snapshots.
@@ -21,7 +21,7 @@ const OVERDUE_MARGIN: u32 = 1_000;
 pub struct EndpointKey(u32);
 
 impl EndpointKey {
-    /// Returns the number behind it: endpoints are numbered in the order in which this process first saw them.
+    /// Returns the key as a number: endpoints are numbered in the order in which this process first saw them.
     #[must_use]
     pub fn number(self) -> u64 {
         self.0.into()
@@ -32,7 +32,7 @@ impl EndpointKey {
 /// [`crate::balance::PickGuard::timed_out`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Outcome {
-    /// The endpoint answered, and the answer does not speak against it.
+    /// The endpoint responded, and the response is not a server failure.
     Success,
     /// No connection could be made: the endpoint is ejected at once.
     ConnectFailed,
@@ -210,7 +210,7 @@ impl EndpointStats {
     /// Takes the counts since they were last taken; outlier detection does so once per interval.
     #[must_use]
     pub fn take_tally(&self) -> Tally {
-        // Read before written: most of many endpoints were not called, and their cache lines stay shared.
+        // Read first: in a large service most endpoints were not called, and their cache lines can stay shared.
         if self.successes.load(Relaxed) == 0 && self.failures.load(Relaxed) == 0 {
             return Tally::default();
         }
@@ -229,7 +229,7 @@ impl EndpointStats {
         self.abandoned.fetch_add(1, Relaxed);
     }
 
-    /// Reports whether a call that has waited so many microseconds would usually have its response.
+    /// Reports whether a call that has waited this many microseconds would usually have its response.
     pub(crate) fn is_overdue(&self, waited: u32) -> bool {
         self.service_has_answered() && waited > self.shared().recent().latency().saturating_add(OVERDUE_MARGIN)
     }
@@ -251,7 +251,7 @@ impl EndpointStats {
         self.judge(self.count_in_row());
     }
 
-    /// Records how a call ended; takes effect at once, for every clone and every snapshot.
+    /// Records how a call ended; takes effect at once, forevery clone and every snapshot.
     pub fn record(&self, outcome: Outcome) {
         match outcome {
             Outcome::Success => {

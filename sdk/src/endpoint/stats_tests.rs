@@ -74,7 +74,7 @@ fn soft_ejections_are_limited_and_hard_ones_are_not() {
     all[2..].iter().for_each(|stats| stats.record(Outcome::ConnectFailed));
     assert!(aside().iter().all(|aside| *aside));
     assert!(all[0].load().is_soft_ejection() && !all[2].load().is_soft_ejection());
-    // A refusal makes a fact of an opinion, and room for another.
+    // A refused connection turns a soft ejection into a hard one, which makes room for another soft one.
     all[0].record(Outcome::ConnectFailed);
     assert!(!all[0].load().is_soft_ejection());
     drop(all);

@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::cause::{Cause, chain};
 use crate::endpoint::Endpoint;
 
-/// How far a call, or one attempt of it, came.
+/// The stage at which a call, or one attempt of it, failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Reason {
@@ -72,7 +72,7 @@ pub struct Attempt {
     pub instance: String,
     /// Its `host:port`.
     pub authority: String,
-    /// How far the attempt came.
+    /// The stage at which the attempt failed.
     pub reason: Reason,
     /// The cause.
     pub cause: Cause,
@@ -100,7 +100,7 @@ impl Attempt {
 /// A failed call.
 #[derive(Debug)]
 pub struct CallError {
-    /// How far the last attempt came.
+    /// The stage at which the last attempt failed.
     pub reason: Reason,
     /// The service.
     pub service: Arc<str>,
@@ -137,7 +137,7 @@ impl CallError {
     /// sent again.
     #[must_use]
     pub fn is_unsent(&self) -> bool {
-        // A deadline that passed between two attempts ended none that was sent.
+        // A deadline that expires between two attempts interrupts no request that was sent.
         let ended = self.reason.is_unsent() || matches!(self.reason, Reason::Request | Reason::Deadline);
         ended && self.attempts.iter().all(|attempt| attempt.reason.is_unsent())
     }

@@ -24,7 +24,7 @@ pub enum Error {
     /// the request was sent.
     #[error("{doing}: no response from {server}")]
     Unreachable {
-        /// What was attempted.
+        /// The operation that was attempted.
         doing: String,
         /// The server that was tried last.
         server: String,
@@ -35,7 +35,7 @@ pub enum Error {
     /// The server did not respond in time. A write may or may not have taken effect.
     #[error("{doing}: {server} did not respond within {after:?}")]
     Timeout {
-        /// What was attempted.
+        /// The operation that was attempted.
         doing: String,
         /// The server.
         server: String,
@@ -45,7 +45,7 @@ pub enum Error {
     /// The server responded with an error. After a 4xx nothing was changed.
     #[error("{doing}: {server} responded with {status}: {text}")]
     Status {
-        /// What was attempted.
+        /// The operation that was attempted.
         doing: String,
         /// The server.
         server: String,
@@ -57,7 +57,7 @@ pub enum Error {
     /// The server's response does not have the documented form. Nothing of it was used.
     #[error("{doing}: unexpected response")]
     Answer {
-        /// What was attempted.
+        /// The operation that was attempted.
         doing: String,
         /// The cause.
         #[source]
@@ -66,7 +66,7 @@ pub enum Error {
     /// A limit was reached. Nothing was changed.
     #[error("{what}: limit of {max} reached")]
     Bound {
-        /// What is limited.
+        /// The limited resource.
         what: &'static str,
         /// The limit.
         max: usize,
@@ -77,7 +77,7 @@ pub enum Error {
     /// A name is invalid.
     #[error("{doing}: {source}")]
     Name {
-        /// What was attempted.
+        /// The operation that was attempted.
         doing: &'static str,
         /// What is wrong with the name.
         #[source]
@@ -152,7 +152,7 @@ pub enum Error {
     CallerRefused {
         /// The service that was called.
         service: String,
-        /// Why.
+        /// The reason.
         reason: String,
     },
     /// A call to a service failed. Every attempt is listed.

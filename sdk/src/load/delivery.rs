@@ -1,5 +1,5 @@
-//! What a server tells its caller about a request that its application did not answer: that the application never saw
-//! it ([`Undelivered`]), or that the connection to the application broke.
+//! How a server tells its caller why the application did not respond to a request: that the application never saw it
+//! ([`Undelivered`]), or that the connection to the application broke.
 //!
 //! Both statements are true for one hop only. Every release of the SDK and the sidecar removes or replaces
 //! `callboard-load` between two hops, but not every release knows [`UNDELIVERED`]. So each statement has a line in
@@ -74,7 +74,7 @@ impl Undelivered {
         (is_error && is_of_this_hop).then_some(reason)
     }
 
-    /// Returns what the refusal says about its endpoint.
+    /// Returns the outcome to record for the endpoint that refused.
     #[must_use]
     pub fn outcome(self) -> Outcome {
         match self {

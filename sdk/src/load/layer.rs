@@ -151,7 +151,7 @@ mod tests {
     use super::super::header::{LOAD_HEADER, read};
     use super::*;
 
-    /// Answers with the status that the path names.
+    /// Responds with the status that the path names.
     struct Answer;
 
     impl Service<Request<()>> for Answer {

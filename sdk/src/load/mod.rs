@@ -24,7 +24,7 @@ pub(crate) use delivery::{end_hop, is_broken};
 pub use layer::{ReportLoad, ReportLoadLayer, ReportedBody};
 pub use reporter::{LoadReporter, Serving};
 
-// Only for our own programs.
+// Internals, public for the other crates of this workspace and for programs written for earlier releases.
 #[doc(hidden)]
 pub use self::{
     bound::{BOUND_HEADER, admits, is_refusal, read_bound},
@@ -36,6 +36,6 @@ pub use self::{
     schedule::{ProbeBudget, Schedule},
 };
 
-/// The metadata key with the UDP port on which an instance answers probes.
+/// The metadata key with the UDP port on which an instance responds to probes.
 #[doc(hidden)]
 pub const PROBE_META: &str = "callboard-probe";

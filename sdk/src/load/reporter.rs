@@ -55,8 +55,8 @@ impl LoadReporter {
         self.serving(before)
     }
 
-    /// Starts a request if no more than `bound` are in flight, including itself; otherwise returns none. See
-    /// [`super::admits`]. Concurrent requests cannot exceed the bound together.
+    /// Starts a request if no more than `bound` are in flight, including itself; otherwise returns none. An idle server
+    /// accepts any request. Concurrent requests cannot exceed the bound together.
     pub fn begin_within(&self, bound: u32) -> Option<Serving> {
         let more = |in_flight| admits(in_flight, bound).then(|| in_flight + 1);
         self.shared.in_flight.fetch_update(Relaxed, Relaxed, more).ok().map(|before| self.serving(before))

@@ -1,4 +1,4 @@
-//! Answers load probes over UDP, without involving the application.
+//! Responds to load probes over UDP, without involving the application.
 //!
 //! A reply is as long as its request, so a forged sender address cannot amplify traffic. Malformed requests get no
 //! reply, and nothing is stored per sender. Advertise the port with [`crate::Service::probed_on`].
@@ -17,7 +17,7 @@ use super::reporter::LoadReporter;
 /// The pause after a socket error, so that a persistent one does not busy-loop.
 const PAUSE: Duration = Duration::from_millis(10);
 
-/// Answers probes until it is dropped.
+/// Responds to probes until it is dropped.
 #[derive(Debug)]
 #[must_use = "probes are answered only while this is held"]
 pub struct Responder {
@@ -26,7 +26,7 @@ pub struct Responder {
 }
 
 impl Responder {
-    /// Binds a UDP socket (port 0 for any free one) and answers probes with the load of `reporter`. Must be called
+    /// Binds a UDP socket (port 0 for any free one) and responds to probes with the load of `reporter`. Must be called
     /// within a tokio runtime.
     ///
     /// # Errors

@@ -19,7 +19,7 @@ pub struct Schedule {
     unsent: f64,
     picks: u64,
     replies: u64,
-    /// Recorded replies that were answers to this prober.
+    /// The number of recorded loads that were replies to this prober's probes.
     own: u64,
 }
 

@@ -1,4 +1,4 @@
-//! What a contender for a lock does next. Pure, without a socket or a clock; randomness is an argument.
+//! Decides what a contender for a lock does next. Pure, without a socket or a clock; randomness is an argument.
 //!
 //! A free key is tried. If a try fails although the key looked free, either a lock delay is running, whose end is not
 //! reported, so the contender tries again after a pause; or another contender was faster, which the query reports. If
@@ -13,7 +13,7 @@ use crate::retry::Backoff;
 /// The pauses between tries during a lock delay of unknown length.
 const DELAYED: Backoff = Backoff { base: Duration::from_millis(500), max: Duration::from_secs(5) };
 
-/// What a read of the key shows.
+/// The state of the key, as a read shows it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum KeyState {
     /// No session holds it, or it does not exist.

@@ -102,7 +102,7 @@ impl Lock {
         }
     }
 
-    /// Tries to acquire the lock. `waits`: whether to wait for the present holder.
+    /// Tries to acquire the lock. `waits`: whether to wait for the current holder.
     async fn attempt(&self, waits: bool) -> Result<Option<Locked>, Error> {
         contend::with_session(&self.registry, &self.settings, |session| self.contend(session, waits)).await
     }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use crate::retry::Backoff;
 use crate::watch::BlockingQuerySettings;
 
-/// The longest pause between two failed reads, where failures are counted.
+/// The maximum pause between two failed reads, where failures are counted.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// Counts the failed reads of a held key in a row.

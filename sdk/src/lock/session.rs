@@ -320,7 +320,7 @@ impl SessionTask {
             if sent >= deadline {
                 return Lost::Expired;
             }
-            // Divided, so that one server that hangs leaves time for the others.
+            // Split the timeout across servers, so that one that hangs leaves time for the others.
             let api = self.registry.api();
             let servers = u32::try_from(api.transport.servers().len()).unwrap_or(u32::MAX);
             let renewal = match api.session_renew(&self.shared.id, timeout / servers).await {

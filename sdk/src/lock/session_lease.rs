@@ -16,7 +16,7 @@ use crate::retry::Backoff;
 pub(super) enum Renewal {
     /// The server renewed the session.
     Done,
-    /// Unknown.
+    /// The request failed, so the result is unknown.
     Failed,
 }
 

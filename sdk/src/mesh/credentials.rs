@@ -19,11 +19,11 @@ use crate::error::Cause;
 pub struct Certificate {
     /// The SPIFFE ID of the service, or the name of the root.
     pub name: String,
-    /// The name of the authority that signed it.
+    /// The name of the CA that signed it.
     pub issuer: String,
     /// The start of its validity.
     pub valid_after: String,
-    /// The end of its validity.
+    /// The time when it expires.
     pub valid_before: String,
 }
 
@@ -34,7 +34,7 @@ pub(super) struct Credentials {
     trust: ArcSwapOption<Trust>,
 }
 
-/// The authority that certificates of peers must come from.
+/// The CA that certificates of peers must come from.
 pub(super) struct Trust {
     pub(super) roots: RootCertStore,
     pub(super) domain: String,
@@ -105,7 +105,7 @@ fn common_name(name: &[u8]) -> Option<String> {
 }
 
 impl std::fmt::Debug for Credentials {
-    // Without the private key.
+    // Omits the private key.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Credentials").finish_non_exhaustive()
     }

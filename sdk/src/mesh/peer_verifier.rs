@@ -1,4 +1,4 @@
-//! Verifies the certificate of the other side: its authority, its validity, and the service in its SPIFFE ID.
+//! Verifies the certificate of the other side: its CA, its validity, and the service in its SPIFFE ID.
 
 use std::sync::Arc;
 

@@ -41,14 +41,14 @@ pub struct Reporter {
     calls: Vec<(ServiceCallStats, CallCounts)>,
 }
 
-/// What was reported about a service.
+/// The values last reported for a service.
 #[derive(Debug, Default)]
 struct Service {
     endpoints: HashMap<EndpointKey, Reported>,
     ejections: u64,
 }
 
-/// What was reported about an endpoint.
+/// The values last reported for an endpoint.
 #[derive(Debug)]
 struct Reported {
     stats: Arc<EndpointStats>,
@@ -174,11 +174,10 @@ impl Client {
         let mut balancers = Vec::new();
         while self.until_shutdown(ticks.tick()).await.is_some() {
             balancers = self.balancers();
-            // The last calls. The client has dropped its balancers by now.
             reporter.report(&balancers);
             reporter.report_calls(self.calls());
         }
-        // Once more for what happened since; the client has let go of its balancers by now.
+        // Report the last calls; the client has dropped its balancers by now.
         reporter.report(&balancers);
         reporter.report_calls(self.calls());
     }

@@ -12,7 +12,7 @@ use crate::balance::Ordinal;
 pub(super) const CLIENTS_MAX: u32 = 1 << 16;
 /// The client with the highest number moves down when more than one in this many numbers is free.
 const FREE_SHARE: usize = 8;
-/// Among how many of the lowest free numbers a client chooses at most, as a power of two: 1024.
+/// The maximum number of lowest free ordinals among which a client chooses, as a power of two: 1024.
 const SPREAD_BITS: u32 = 10;
 
 /// Which numbers are taken, and which one this client has.

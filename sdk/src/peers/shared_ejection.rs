@@ -1,5 +1,5 @@
-//! When enough clients have ejected an endpoint that all clients should, and what a client publishes of its own
-//! ejections.
+//! Decides when enough clients have ejected an endpoint for all to eject it, and which of its own ejections a client
+//! publishes.
 //!
 //! A vote is a key that names the endpoint and the client's session, so it ends with the session; a vote also expires
 //! by itself. A client that ejected most endpoints is probably at fault itself and does not vote. No number of votes

@@ -5,7 +5,7 @@ use callboard_proto::duration::GoDuration;
 use super::service::Service;
 
 impl Service {
-    /// Fills in what is not set yet from the environment, with the variables of the sidecar:
+    /// Fills in the missing settings from the environment, with the variables of the sidecar:
     ///
     /// | Variable | Setting |
     /// | --- | --- |

@@ -23,10 +23,10 @@ const OWNER_META: &str = "callboard-owner";
 /// How the output of a heartbeat check begins when no heartbeat arrived in time.
 const EXPIRED: &str = "TTL expired";
 
-/// What is known about the ID and the address of one registration.
+/// The ID and the address of one registration.
 pub(super) struct Identity {
     owner: String,
-    /// The beginning of further IDs.
+    /// The prefix of alternative IDs.
     base: String,
     /// Whether the ID may be in use by another process, so that it is looked up before it is registered.
     shares_id: bool,
@@ -38,11 +38,11 @@ pub(super) struct Identity {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum AddressSource {
-    /// The application set it, or the node that it registers on has one.
+    /// The application set the address, or the node that it registers on has one.
     Given,
-    /// It is that of the bound listener.
+    /// The address of the bound listener.
     Listener,
-    /// It is that of the connection to the control node.
+    /// The local address of the connection to the control node.
     Connection,
 }
 

@@ -32,7 +32,7 @@ pub use service::Service;
 pub use service_quality::Quality;
 pub use state::{Phase, Standing};
 
-// Only for our own programs.
+// Internals, public for the other crates of this workspace and for programs written for earlier releases.
 #[doc(hidden)]
 pub use self::{
     reconcile_plan::{Act, ActResult, PlanSettings, ReconcilePlan},

@@ -16,7 +16,7 @@ use crate::watch::ServiceState;
 /// Finds the client's watch of the registered service, if there is one at the moment.
 pub(crate) type FindWatch = Box<dyn Fn() -> Option<Arc<ServiceState>> + Send + Sync>;
 
-/// Reads the watch of the own service.
+/// Reads the watch of the registered service.
 pub(super) struct ObservedState {
     find: FindWatch,
     node: Option<String>,

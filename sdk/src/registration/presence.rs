@@ -1,7 +1,7 @@
 //! The presence of a process: one open request to a control node, for all its registrations.
 //!
-//! Heartbeats name it, and when it ends with the process, the registry does not wait for their TTLs. A process that lives
-//! has a moment to say so, by a heartbeat that does not name the presence that ended.
+//! Heartbeats carry the presence's ID. When the request ends with the process, the registry does not wait for the TTLs.
+//! A process that is still alive has a short grace period to send a heartbeat without the ID of the ended presence.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -16,7 +16,7 @@ use crate::registry::Api;
 
 /// A control node sends a line every ten seconds.
 const SILENCE_MAX: Duration = Duration::from_secs(25);
-/// The least time between two requests for a presence, and that after a refusal.
+/// The minimum interval between two presence requests, and the interval after a refusal.
 const RETRY: Duration = Duration::from_secs(1);
 const RETRY_REFUSED: Duration = Duration::from_secs(60);
 

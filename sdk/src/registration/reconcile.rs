@@ -127,7 +127,7 @@ impl Reconciler {
         }
         self.log(act, &result, again);
         self.update_standing(act, result, status);
-        // A registration carries the status without its output, figures and presence; a heartbeat carries all of them.
+        // A registration carries the status without its output, metrics and presence; a heartbeat carries all of them.
         if act == Act::Register
             && outcome == ActResult::Done
             && (!self.state.status().1.is_empty() || self.state.has_reported_figures() || self.presence_id().is_some())
@@ -140,7 +140,7 @@ impl Reconciler {
         let renamed = std::mem::take(&mut self.renamed);
         let instance = self.state.instance();
         match result {
-            // `rename` has said why.
+            // `rename` has logged the reason.
             Ok(false) if renamed => {}
             Ok(true) if again => info!(instance, "registered again"),
             Ok(true) => debug!(instance, ?act, "registration is correct"),
@@ -229,7 +229,7 @@ impl Reconciler {
 
     /// Lets the instance outlive this process, by a heartbeat that names no presence.
     async fn release_presence(&mut self) {
-        // It stays open until the heartbeat is answered.
+        // Keep the presence open until the heartbeat's response arrives.
         let Some(_open) = self.presence.take().filter(|id| id.borrow().is_some()) else { return };
         let (status, output) = self.state.status();
         if let Err(error) = self.send_heartbeat(status, output).await {
@@ -307,7 +307,7 @@ impl Reconciler {
                 // Another process has replaced the instance.
                 Ok(Some(row)) if self.identity.is_foreign(&row, &self.service.request) => Ok(true),
                 Err(failed) if !failed.is_refusal() => Err(failed),
-                // Also an ID that is unknown: the server that responded may lag.
+                // Deregister even if the ID is unknown, because the server that responded may lag.
                 Ok(_) | Err(_) => exists(self.put(&target, Bytes::new()).await),
             };
             match removed {

@@ -1,9 +1,9 @@
-//! What a registration needs next, and what a response means for it. Pure, without a socket or a clock.
+//! Decides the next step of a registration, and what a response means for it. Pure, without a socket or a clock.
 //!
 //! The instance is registered until that is confirmed. From then on heartbeats follow at a third of the TTL with 10 %
-//! jitter, and immediately when the status changes, and the registration is compared periodically. A heartbeat that is
-//! answered with 404 means that the registry lost the instance: it is registered again immediately. After any other
-//! failure the whole registration is sent again, since the server may have lost it too; the wait grows, up to half the
+//! jitter, and immediately when the status changes, and the registration is compared periodically. A heartbeat that
+//! gets a 404 means that the registry lost the instance: it is registered again immediately. After any other failure
+//! the whole registration is sent again, since the server may have lost it too; the wait grows, up to half the
 //! heartbeat interval. A heartbeat over a new connection may have reached a server with older data, so the registration
 //! is compared immediately. There is no limit of attempts.
 
@@ -27,7 +27,7 @@ pub struct PlanSettings {
     pub backoff: Backoff,
 }
 
-/// What is due.
+/// The next action of a registration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Act {
     /// Send the whole registration.
@@ -158,7 +158,6 @@ impl ReconcilePlan {
             (Act::Audit, ActResult::Missing) => (self.registered, self.register_at) = (false, now),
             (Act::Audit, ActResult::Done) => self.audit_at = now + self.settings.audit_every,
             (Act::Audit, ActResult::Failed) if self.settings.ttl.is_some() => {
-                // The next beat will find out.
                 self.audit_at = now + self.settings.audit_every;
             }
             (Act::Register | Act::Beat | Act::Audit, ActResult::Failed | ActResult::Missing) => {

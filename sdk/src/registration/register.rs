@@ -22,7 +22,7 @@ use crate::net::Tasks;
 use crate::registry::Api;
 use crate::retry::Backoff;
 
-/// What the client gives to every registration.
+/// The resources that the client passes to every registration.
 pub(crate) struct RegistrationContext<'a> {
     pub(crate) api: Arc<Api>,
     pub(crate) backoff: Backoff,

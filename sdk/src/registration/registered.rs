@@ -100,8 +100,8 @@ impl Registered {
         self.state.set_own(status, output.into());
     }
 
-    /// Sets figures that are sent with the next heartbeats, instead of those that [`Self::in_flight`] measures. Omitted
-    /// figures are taken from there, and the memory from the system.
+    /// Sets metrics that are sent with the next heartbeats, instead of those that [`Self::in_flight`] measures. Omitted
+    /// metrics are taken from there, and the memory from the system.
     pub fn report(&self, figures: Figures) {
         self.state.set_figures(figures);
     }
@@ -126,8 +126,8 @@ impl Registered {
         self.drain_with(drain, in_flight.idle()).await
     }
 
-    /// Ends the heartbeats without deregistering, for a process that continues in place of this one: it registers the same
-    /// instance, with the same address and port, after this returns and before the TTL ends.
+    /// Ends the heartbeats without deregistering, for a process that continues in place of this one: it registers the
+    /// same instance, with the same address and port, after this returns and before the TTL expires.
     pub async fn hand_over(self) {
         self.state.set_handed_over();
         self.end.cancel();
@@ -162,7 +162,6 @@ impl Registered {
 
 impl Drop for Registered {
     fn drop(&mut self) {
-        // The task does the rest.
         self.end.cancel();
     }
 }

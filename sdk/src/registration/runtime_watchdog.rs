@@ -14,7 +14,7 @@ use tracing::{info, warn};
 
 use super::state::RegistrationState;
 
-/// The longest and the shortest interval between two tasks.
+/// The maximum and minimum interval between two tasks.
 const EVERY_MAX: Duration = Duration::from_secs(1);
 const EVERY_MIN: Duration = Duration::from_millis(20);
 

@@ -41,7 +41,7 @@ pub struct Service {
     pub(super) invalid: Option<String>,
 }
 
-/// What was taken from the listener, and so may be replaced or refused.
+/// The fields that were taken from the listener, and so may be replaced or refused.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Derived {
     pub(super) id: bool,
@@ -75,8 +75,8 @@ impl Service {
         }
     }
 
-    /// Builds it from a request, for fields that have no method here. The request's checks are kept in addition to the
-    /// heartbeat check.
+    /// Builds the description from a request, for fields that have no method here. The request's checks are kept in
+    /// addition to the heartbeat check.
     pub fn from_request(request: ServiceRequest) -> Self {
         Self { request, ..Self::new(String::new()) }
     }
@@ -182,7 +182,8 @@ impl Service {
         self
     }
 
-    /// Sets how long the instance may be critical before the registry removes it: a minute by default and at least.
+    /// Sets how long the instance may be critical before the registry removes it: one minute is the default and the
+    /// minimum.
     pub fn deregister_critical_after(mut self, time: Duration) -> Self {
         self.reap_after = time;
         self
@@ -215,8 +216,8 @@ impl Service {
         self
     }
 
-    /// Takes the limits (`MaxLatency`, `MaxErrorRate` and so on) of a check request for the figures that heartbeats
-    /// report. When a figure exceeds its limit, the control node worsens the status.
+    /// Takes the limits (`MaxLatency`, `MaxErrorRate` and so on) of a check request for the metrics that heartbeats
+    /// report. When a metric exceeds its limit, the control node worsens the status.
     pub fn limits(mut self, limits: CheckRequest) -> Self {
         self.limits = limits;
         self

@@ -117,7 +117,7 @@ fn upper(step: usize) -> Duration {
     Duration::from_micros((5 + quarter) << (octave - 2))
 }
 
-/// Combines the figures that the application reports, which take precedence, with the measured ones.
+/// Combines the metrics that the application reports, which take precedence, with the measured ones.
 pub(super) fn figures(reported: Option<Figures>, measured: Option<Quality>, memory: Option<u64>) -> Option<Figures> {
     let reported = reported.unwrap_or_default();
     let busy = measured.filter(|quality| quality.requests > 0);

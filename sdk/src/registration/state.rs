@@ -1,5 +1,5 @@
-//! What the guard, the checks and the reconciler of a registration share: the health of the instance, and the progress
-//! of the registration.
+//! The state that the guard, the checks and the reconciler of a registration share: the health of the instance, and the
+//! progress of the registration.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
@@ -56,7 +56,7 @@ impl Standing {
 
 pub(crate) struct RegistrationState {
     instance: String,
-    // The IDs that replaced it, because another process has the one before.
+    // The replacement IDs, each chosen because another process had the previous one.
     renamed: [OnceLock<String>; 2],
     health: Mutex<Health>,
     /// Wakes the reconciler.
@@ -106,7 +106,7 @@ impl RegistrationState {
         self.renamed.iter().rev().find_map(OnceLock::get).unwrap_or(&self.instance)
     }
 
-    /// Sets another ID; false when it was changed as often as is useful.
+    /// Sets another ID; returns false if the maximum number of renames is reached.
     pub(super) fn rename(&self, id: &str) -> bool {
         self.renamed.iter().any(|renamed| renamed.set(id.to_owned()).is_ok())
     }
@@ -151,7 +151,8 @@ impl RegistrationState {
 
     pub(super) fn set_draining(&self) {
         self.health.lock().draining = true;
-        // Also when the status was critical before: without heartbeats the reconciler has to enable maintenance mode.
+        // Wake the reconciler even if the status was critical before: without heartbeats the reconciler has to enable
+        // maintenance mode.
         self.wake.notify_one();
     }
 
@@ -176,12 +177,12 @@ impl RegistrationState {
         self.health.lock().status()
     }
 
-    /// Returns whether the application has reported figures.
+    /// Returns whether the application has reported metrics.
     pub(super) fn has_reported_figures(&self) -> bool {
         self.health.lock().figures.is_some()
     }
 
-    /// Returns the figures of the next heartbeat.
+    /// Returns the metrics of the next heartbeat.
     pub(super) fn figures(&self) -> Option<Figures> {
         let reported = self.health.lock().figures;
         service_quality::figures(reported, self.in_flight.quality(), service_quality::resident())

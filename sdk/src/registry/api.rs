@@ -26,7 +26,7 @@ pub struct Read<T> {
     pub meta: ReadMeta,
 }
 
-/// What the client's settings add to requests.
+/// The client settings that apply to every request.
 #[derive(Debug, Clone)]
 pub(crate) struct ApiSettings {
     pub(crate) request_timeout: Duration,

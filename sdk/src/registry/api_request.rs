@@ -63,7 +63,7 @@ pub(super) enum RequestKind {
     Read,
     /// A blocking query. Multiplexed over HTTP/2 where the server supports it.
     BlockingQuery,
-    /// A blocking query that the server may answer with a change stream.
+    /// A blocking query to which the server may respond with a change stream.
     ChangeStream,
     /// Any other request.
     Other,

@@ -41,7 +41,7 @@ impl Turn<'_> {
     /// The turn of a query that needs no connection of its own.
     pub(super) const SHARED: Turn<'static> = Turn { pending: None, _connection: None };
 
-    /// Returns how long the server may wait before it answers.
+    /// Returns how long the server may wait before it responds.
     pub(crate) fn limit(&self, wait: Duration) -> Duration {
         let pending = self.pending.map_or(0, |pending| pending.load(Relaxed));
         if pending <= CONNECTIONS_MAX {

@@ -1,4 +1,5 @@
-//! What every user of the registry shares: the API, the limit on concurrent blocking queries, and the shutdown.
+//! The state that every user of the registry shares: the API, the limit on concurrent blocking queries, and the
+//! shutdown.
 
 use std::any::Any;
 use std::sync::Arc;
@@ -12,10 +13,10 @@ use crate::error::Error;
 use crate::net::Tasks;
 use crate::retry::Backoff;
 
-/// Settings of what follows the registry.
+/// Settings of the watches and sessions that follow the registry.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct RegistrySettings {
-    /// How long a server may wait before it answers a blocking query.
+    /// How long a server may wait before it responds to a blocking query.
     pub(crate) wait: Duration,
     /// Whether any server may respond instead of the leader.
     pub(crate) stale_reads: bool,

@@ -1,4 +1,4 @@
-//! A response of lines that does not end, on a connection that it shares with others.
+//! An endless response of lines, on a shared connection.
 
 use bytes::Bytes;
 use http::HeaderMap;
@@ -10,9 +10,9 @@ use super::http2_detection::StreamSlot;
 use crate::error::Error;
 use crate::net::PooledConnection;
 
-/// The response to a request that a server may answer with a stream.
+/// The response to a request to which a server may respond with a stream.
 pub(crate) enum Followed {
-    /// The server answered once.
+    /// The server sent one complete response.
     Whole(ApiResponse),
     /// Lines follow.
     Lines(LineStream),
@@ -24,10 +24,10 @@ pub(crate) struct LineStream {
     pub(super) headers: HeaderMap,
     pub(super) server: String,
     pub(super) doing: String,
-    /// What has arrived and was not returned yet, and how much of it is whole lines.
+    /// The bytes that were received but not yet returned, and how many of them form whole lines.
     pub(super) arrived: Vec<u8>,
     pub(super) whole: usize,
-    // Both are free again when the response is dropped.
+    // The connection and the stream slot, which are released when the response is dropped.
     pub(super) _connection: PooledConnection<(u32, u32), Full<Bytes>>,
     pub(super) _slot: StreamSlot,
 }

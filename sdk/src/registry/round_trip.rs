@@ -18,7 +18,7 @@ use crate::net::{Address, Bounds, Pool, PooledConnection, Protocol, ReplayBody};
 /// Maximum size of a response in bytes: a hundred thousand instances with their checks.
 const RESPONSE_MAX: usize = 256 << 20;
 
-/// What identifies the client to servers.
+/// The credentials that identify the client to servers.
 #[derive(Debug)]
 pub(super) struct Credentials {
     pub(super) token: Option<HeaderValue>,
@@ -65,7 +65,7 @@ impl Credentials {
         Ok((connection, response))
     }
 
-    /// Returns a connection and what is to be sent over it.
+    /// Returns a connection and the request to send over it.
     async fn prepare<K>(
         &self,
         pool: &Pool<K, Full<Bytes>>,
@@ -150,7 +150,7 @@ impl Credentials {
     }
 }
 
-/// Returns whether a response is a change stream, and not the answer of a server that has none.
+/// Returns whether a response is a change stream, and not the response of a server that has none.
 pub(super) fn is_change_stream(headers: &HeaderMap) -> bool {
     headers.get(CONTENT_TYPE).is_some_and(|kind| kind == "application/x-ndjson")
 }

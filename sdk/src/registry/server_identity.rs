@@ -1,5 +1,5 @@
-//! What the client knows of a server beyond the API: whether it is one of Callboard's control nodes, and from which local
-//! address it is reached.
+//! Facts about a server beyond the API: whether it is one of Callboard's control nodes, and from which local address it
+//! is reached.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::time::Duration;

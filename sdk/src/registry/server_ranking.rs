@@ -1,4 +1,4 @@
-//! Which server is tried first, and when a second one is tried as recovered.
+//! Decides which server is tried first, and when a read is also sent to a second one.
 //!
 //! A moving average of the latency of non-blocking reads orders the servers. The preferred server stays until another
 //! one is clearly faster, so that equal servers do not alternate. A server that failed is tried last, for a growing
@@ -17,16 +17,16 @@ const CLEARLY: f64 = 1.5;
 const CLEARLY_SECONDS: f64 = 1e-3;
 /// The age at which a server's latency is measured again.
 const TRY_EVERY: Duration = Duration::from_secs(30);
-/// How long a server is tried last after its first failure, and at most.
+/// How long a failed server is ranked last: after its first failure, and the maximum.
 const AWAY_FIRST: Duration = Duration::from_millis(500);
 const AWAY_MAX: Duration = Duration::from_secs(30);
 /// Number of remembered latencies, and the minimum for a percentile.
 const TIMES: usize = 64;
 const TIMES_MIN: usize = 16;
-/// When the second server is tried: before enough latencies are known, and at the earliest.
+/// The hedging delay while too few latencies are known, and the minimum delay.
 const HEDGE_UNKNOWN: Duration = Duration::from_millis(100);
 const HEDGE_MIN: Duration = Duration::from_millis(2);
-/// What each read adds to the hedging budget, of which a hedge costs one, and the maximum of the budget.
+/// The amount that each read adds to the hedging budget, of which a hedge costs one, and the maximum of the budget.
 const SAVED_PER_READ: f64 = 0.1;
 const SAVED_MAX: f64 = 10.0;
 

@@ -23,7 +23,7 @@ use super::streamed_response::StreamedResponse;
 use crate::error::{Error, chain};
 use crate::net::{self, Address, Dialer, Ping, Pool, PoolSettings, Protocol, Resolver};
 
-/// How soon a server that no longer responds is noticed by those who wait for it.
+/// The keep-alive pings by which blocking queries notice a server that has stopped responding.
 const PING: Ping = Ping { interval: Duration::from_millis(2500), timeout: Duration::from_secs(2) };
 
 /// Settings of a [`Transport`].
@@ -137,9 +137,9 @@ impl Transport {
         self.send_to_any(ApiRequest { method, target, body, idempotency, timeout, kind }).await
     }
 
-    /// Sends a blocking query that the server may answer with a change stream. None if there is no response, or the server
-    /// does not support HTTP/2: each stream would need a connection of its own. The query is then sent by [`Self::wait`],
-    /// to the other servers, too.
+    /// Sends a blocking query to which the server may respond with a change stream. None if there is no response, or
+    /// the server does not support HTTP/2: each stream would need a connection of its own. The query is then sent by
+    /// [`Self::wait`], to the other servers, too.
     pub(crate) async fn follow(&self, target: &str, timeout: Duration) -> Option<Followed> {
         self.resolve(true).await;
         let server = self.preferred()?;
@@ -305,7 +305,7 @@ impl Transport {
             let slot = StreamSlot::take(&server.stream_slots, streams);
             return self.credentials.round_trip(&self.shared, (server.id, slot.connection()), server, request).await;
         }
-        // A blocking query has its turn already, or is one of the application.
+        // A blocking query has its turn already, or was sent directly by the application.
         let counts = request.kind != RequestKind::BlockingQuery && !is_blocking_query(request.target);
         let _connection = match counts && self.counts_connections(server) {
             true => self.limits.request().await,

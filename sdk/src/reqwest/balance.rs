@@ -170,7 +170,7 @@ impl Balance {
     }
 }
 
-/// What is needed to send a request again.
+/// The parts needed to send a request again.
 struct RequestCopy {
     /// The request, without its body if that is streamed.
     head: Option<Request>,
@@ -179,7 +179,7 @@ struct RequestCopy {
 }
 
 impl RequestCopy {
-    /// Copies a request, and has up to `body_max` bytes of a streamed body kept while it is sent.
+    /// Copies a request, and buffers up to `body_max` bytes of a streamed body while it is sent.
     fn of(request: &mut Request, body_max: usize) -> Self {
         let Some(stream) = request.body_mut().take_if(|body| body.as_bytes().is_none()) else {
             return Self { head: request.try_clone(), upload: None };

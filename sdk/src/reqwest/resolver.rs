@@ -78,7 +78,7 @@ async fn addresses(balancer: &Balancer) -> Result<Vec<SocketAddr>, Cause> {
             Some(socket) => found.push(socket),
             None => match tokio::net::lookup_host(endpoint.authority()).await {
                 Ok(sockets) => found.extend(sockets),
-                // An endpoint whose name cannot be resolved leaves the others.
+                // Skip an endpoint whose name cannot be resolved.
                 Err(error) => failure = Some(error.into()),
             },
         }

@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 
 /// The cost of a retry in budget units.
 const RETRY: i64 = 1000;
-/// Maximum balance from calls: 500 retries.
+/// Maximum balance earned by calls: 500 retries.
 const SAVED_MAX: i64 = 500 * RETRY;
-/// Maximum balance from time: the retries of ten seconds.
+/// Maximum balance earned over time: the retries of ten seconds.
 const RESERVE_SECONDS: u64 = 10;
 
 /// Grants or refuses retries. Clients may share one.

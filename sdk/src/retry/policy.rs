@@ -1,4 +1,4 @@
-//! What is retried, and when. Pure.
+//! Decides which calls are retried, and when. Pure.
 //!
 //! Decides whether a failure or a response allows another attempt, how long to wait before the same endpoint is tried
 //! again, and what servers say about it (`Retry-After`, `grpc-retry-pushback-ms`). `call::retry_loop` chooses the next
@@ -25,7 +25,7 @@ const PUSHBACK: &str = "grpc-retry-pushback-ms";
 /// Maximum number of attempts of one call, regardless of the settings.
 pub const ATTEMPTS_MAX: usize = 8;
 
-/// What is retried.
+/// The conditions under which a call is retried.
 ///
 /// A request that was not delivered may always go to another endpoint: no byte of it was sent, or the server refused it
 /// with [`UNDELIVERED`]. Any other request is retried only if it is idempotent, by its method or by
@@ -33,7 +33,8 @@ pub const ATTEMPTS_MAX: usize = 8;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RetryPolicy {
     /// Maximum number of attempts, 1 to 8: no request reaches applications more often. Above 1, an attempt that was not
-    /// delivered does not count while there is an endpoint that was not tried. With those there are 8 attempts at most.
+    /// delivered does not count while there is an endpoint that was not tried. Including undelivered ones, there are 8
+    /// attempts at most.
     pub attempts_max: usize,
     /// Whether to retry when the connection could not be opened, or the server did not deliver the request.
     pub on_connect: bool,
@@ -119,10 +120,10 @@ impl Default for RetryPolicy {
     }
 }
 
-/// What a response says about the next attempt.
+/// A server's advice about the next attempt, from the response headers.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Advice {
-    /// There must be none.
+    /// The server forbids another attempt.
     pub never: bool,
     /// The wait before any endpoint is tried.
     pub everybody_after: Duration,

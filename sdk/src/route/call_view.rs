@@ -22,7 +22,7 @@ pub struct CallView<'a> {
 }
 
 impl<'a> CallView<'a> {
-    /// Takes them from a request. The source is a [`super::SourceAddress`] in its extensions.
+    /// Borrows the parts of a request. The source is a [`super::SourceAddress`] in its extensions.
     #[must_use]
     pub fn of<B>(request: &'a Request<B>) -> Self {
         Self {

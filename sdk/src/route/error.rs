@@ -62,7 +62,7 @@ pub enum RuleError {
     Bound {
         /// The service.
         service: String,
-        /// What is limited.
+        /// The limited resource.
         what: &'static str,
         /// The limit.
         max: usize,

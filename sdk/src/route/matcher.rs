@@ -60,7 +60,6 @@ pub struct Matcher {
 
 /// The whole text must match, as in Envoy.
 fn whole(pattern: &str) -> Result<Regex, RuleError> {
-    // The whole text must match, as with Envoy.
     RegexBuilder::new(&format!("^(?:{pattern})$"))
         .size_limit(PATTERN_BYTES_MAX)
         .build()

@@ -24,7 +24,7 @@ mod tests;
 pub use call_view::{CallView, SourceAddress};
 pub use error::RuleError;
 
-// Only for our own programs.
+// Internals, public for the other crates of this workspace and for programs written for earlier releases.
 #[doc(hidden)]
 pub use self::{
     change::{HeaderChanges, Rewrite},

@@ -49,7 +49,7 @@ pub struct Target {
     pub failover: Vec<usize>,
 }
 
-/// What happens with the calls of a route.
+/// The actions that a route applies to its calls.
 #[derive(Debug)]
 pub struct Action {
     pub(super) split: Option<Split>,
@@ -62,7 +62,7 @@ pub struct Action {
     pub response: HeaderChanges,
     /// The timeout of a whole call.
     pub timeout: Option<Duration>,
-    /// What is retried.
+    /// The retry policy.
     pub retry: Option<RetryPolicy>,
 }
 
@@ -91,7 +91,7 @@ pub struct Rules {
     // The last route matches every call.
     pub(super) routes: Vec<(Matcher, Action)>,
     pub(super) targets: Vec<Target>,
-    // By target: the fewest and the most points on its ring.
+    // By target: the minimum and maximum number of points on its ring.
     pub(super) ring_sizes: Vec<(u32, u32)>,
     // The hash sources of the service itself, which keep a client on its side of a split.
     pub(super) hashes: Hashes,
@@ -115,7 +115,7 @@ pub struct Chosen<'a> {
 }
 
 impl Rules {
-    /// Returns the fewest and the most points on the ring of a target, by the resolver's `RingHashConfig`.
+    /// Returns the minimum and maximum number of points on the ring of a target, by the resolver's `RingHashConfig`.
     pub(crate) fn ring_size(&self, target: usize) -> (u32, u32) {
         self.ring_sizes[target]
     }

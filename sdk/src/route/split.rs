@@ -10,7 +10,7 @@ use crate::balance::hash::{GOLDEN, mix};
 /// Divides calls among choices by weight.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Split {
-    // Where each choice ends on the circle. The last one ends at its end.
+    // The end of each choice's arc on the circle; the last arc closes the circle.
     ends: Box<[u64]>,
 }
 

@@ -1,4 +1,4 @@
-//! Faults on request, and the requests that they affect.
+//! Injected faults, and the requests that they affect.
 //!
 //! A fault affects the requests to one server, or all, whose path (or method and path: `PUT /v1/kv`) has a given
 //! prefix, until it is healed or used up. Several faults may affect one request: delays add up, and the first fault
@@ -11,7 +11,7 @@ use http::Method;
 
 use super::state::State;
 
-/// What happens to requests.
+/// A fault to inject into requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Fault {
@@ -25,13 +25,13 @@ pub enum Fault {
     Hang,
     /// Serves the request after this time.
     Slow(Duration),
-    /// Answers reads without an index and without rows.
+    /// Responds to reads without an index and without rows.
     NoIndex,
     /// Blocking queries return immediately.
     Hasty,
-    /// There is no leader: stale reads are answered and say so, all other requests get a 500.
+    /// There is no leader: stale reads are served and report the missing leader, all other requests get a 500.
     Leaderless,
-    /// Answers stale reads with the data from when this fault was requested.
+    /// Responds to stale reads with the data from when this fault was requested.
     Lag,
 }
 

@@ -1,4 +1,4 @@
-//! A registry in memory, with faults on request, for the tests of applications.
+//! A registry in memory, with fault injection, for the tests of applications.
 //!
 //! [`Registry`] implements the part of the HTTP API that this crate uses: agent, health, catalog, keys with locks,
 //! sessions, config entries and events, with the blocking and index rules of a control node. It listens on in-memory

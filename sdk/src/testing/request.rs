@@ -11,7 +11,7 @@ use super::state::NODE;
 /// A parsed request.
 pub(super) struct Call<'a> {
     pub(super) method: &'a Method,
-    /// Still escaped.
+    /// The path, not yet percent-decoded.
     pub(super) path: &'a str,
     pub(super) params: &'a Params<'a>,
     pub(super) options: &'a ReadOptions,

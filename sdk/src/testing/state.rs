@@ -16,7 +16,7 @@ use serde_json::Value;
 use std::collections::{BTreeMap, VecDeque};
 use tokio::time::Instant;
 
-/// The node of everything that names no other.
+/// The default node of instances and sessions.
 pub const NODE: &str = "n1";
 
 /// All data of the registry at one index.
@@ -194,7 +194,7 @@ impl State {
         self.last_removal = index;
     }
 
-    /// Changes an instance without its owner; false when there is none.
+    /// Changes an instance without its owner's knowledge; false when there is none.
     pub fn alter(&mut self, id: &str, change: impl FnOnce(&mut Row)) -> bool {
         let index = self.index + 1;
         let Some(row) = self.rows.values_mut().find(|row| row.instance.id.as_str() == id) else { return false };

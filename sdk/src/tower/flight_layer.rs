@@ -127,7 +127,7 @@ mod tests {
 
     use super::*;
 
-    /// Answers with the status that a request holds, and fails on none.
+    /// Responds with the status that a request holds, and fails on none.
     #[derive(Clone)]
     struct Answers;
 

@@ -4,7 +4,7 @@
 //! An equal index means that nothing changed, a higher one is an update. A lower one means that a server lags or the
 //! registry lost data, so nothing is published before the leader has confirmed it. The same applies to a response that
 //! removes nearly all endpoints (`mass_removal`). An error changes nothing that is known: the index stays, the next
-//! query does not block (another server may answer it), and the waits between attempts grow. Used by `service_loop` and
+//! query does not block (another server may serve it), and the waits between attempts grow. Used by `service_loop` and
 //! `query_loop`.
 
 use std::time::Duration;
@@ -50,7 +50,7 @@ pub enum Reply {
         meta: ReadMeta,
         /// Whether there was no row.
         empty: bool,
-        /// Whether the rows remove so many endpoints that the leader must confirm it and the removal must be checked.
+        /// Whether the rows remove this many endpoints that the leader must confirm it and the removal must be checked.
         suspicious: bool,
     },
     /// No response, a 5xx, a 429, or a response that cannot be used, such as one without an index.

@@ -1,4 +1,4 @@
-//! The rows of one service as a control node streams them: the whole answer first, then what changed.
+//! The rows of one service as a control node streams them: the whole response first, then what changed.
 //!
 //! Lines that arrive together are returned as one change. `service_loop` opens the stream and publishes the changes.
 
@@ -37,14 +37,14 @@ struct Line {
     last_contact: u64,
 }
 
-/// What the lines that arrived together change.
+/// The combined change of the lines that arrived together.
 pub(super) struct StreamedChange {
     pub(super) meta: ReadMeta,
     /// Whether `put` is everything that the registry lists.
     pub(super) is_whole: bool,
     pub(super) put: Vec<Endpoint>,
     pub(super) gone: Vec<Identity>,
-    /// The whole answer as JSON, if it is kept.
+    /// The whole response as JSON, if it is kept.
     pub(super) body: Option<Bytes>,
 }
 

@@ -23,7 +23,7 @@ pub(crate) struct WatchHandle {
     pub(crate) probing: Option<Probing>,
 }
 
-/// What the load probers of a client share.
+/// The state that the load probers of a client share.
 #[derive(Clone)]
 pub(crate) struct Probing {
     pub(crate) tasks: Tasks,

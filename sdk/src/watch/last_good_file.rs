@@ -31,7 +31,7 @@ pub enum StoreError {
     /// Reading or writing failed.
     #[error("{doing} {path}")]
     Io {
-        /// What was attempted.
+        /// The operation that was attempted.
         doing: &'static str,
         /// The file.
         path: PathBuf,
@@ -68,7 +68,7 @@ pub struct LastGood {
 }
 
 impl LastGood {
-    /// Builds it from a response that has just arrived.
+    /// Builds the entry from a response that has just arrived.
     #[must_use]
     pub fn now(index: Index, body: Bytes) -> Self {
         let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
@@ -126,7 +126,7 @@ pub struct Store {
 }
 
 impl Store {
-    /// Returns the location for a service in a folder, which need not exist. `datacenter` separates the files of
+    /// Returns the location for a service in a directory, which need not exist. `datacenter` separates the files of
     /// several datacenters; it may be empty.
     #[must_use]
     pub fn new(folder: &Path, datacenter: &str, service: &str) -> Self {
@@ -167,7 +167,7 @@ impl Store {
         if let Some(folder) = self.path.parent() {
             std::fs::create_dir_all(folder).map_err(io("creating", folder))?;
         }
-        // Several processes may share the folder, and several clients a process.
+        // Several processes may share the directory, and several clients a process.
         static WRITES: AtomicU64 = AtomicU64::new(0);
         let turn = WRITES.fetch_add(1, Ordering::Relaxed);
         let temporary = self.path.with_extension(format!("{}-{turn}.tmp", std::process::id()));
@@ -190,7 +190,7 @@ impl Store {
             let _ = std::fs::remove_file(&temporary);
             return Err(error);
         }
-        // The new name is part of the folder.
+        // Sync the directory to make the rename durable.
         #[cfg(unix)]
         if let Some(folder) = self.path.parent() {
             std::fs::File::open(folder).and_then(|folder| folder.sync_all()).map_err(io("syncing", folder))?;

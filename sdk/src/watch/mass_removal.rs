@@ -1,5 +1,5 @@
-//! Whether an update that removes nearly all endpoints is applied. The registry may have lost its data, be partly
-//! restored or be misled, while the endpoints still serve.
+//! Decides whether an update that removes nearly all endpoints is applied. The registry may have lost its data, be
+//! partly restored or be misled, while the endpoints still serve.
 //!
 //! When more than a certain share of the callable endpoints disappears in one update, the leader must confirm it, and a
 //! few of the missing endpoints are dialed. If none accepts a connection, the update is applied. Otherwise the old
@@ -25,7 +25,8 @@ use crate::endpoint::Endpoint;
 const LOOK_FIRST: Duration = Duration::from_secs(1);
 const LOOK_MAX: Duration = Duration::from_secs(8);
 
-/// Settings of the [`MassRemovalGuard`]. [`MassRemovalSettings::NONE`] applies every update.
+/// Settings for withholding an update that removes nearly all endpoints of a service. [`MassRemovalSettings::NONE`]
+/// applies every update.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct MassRemovalSettings {
     /// The share of callable endpoints that must disappear in one update, 0.7 by default. Rolling updates and the loss
@@ -33,8 +34,8 @@ pub struct MassRemovalSettings {
     pub share: f64,
     /// With fewer endpoints than this only the removal of all is checked: 3 by default.
     pub least: usize,
-    /// How long an update is withheld at most, 30 s by default. Instances are registered again within that time after
-    /// the registry lost its data: the longest wait between two attempts is 15 s.
+    /// The maximum time for which an update is withheld, 30 s by default. Instances are registered again within that
+    /// time after the registry lost its data: the longest wait between two attempts is 15 s.
     pub hold: Duration,
     /// How many missing endpoints are dialed at each check, 3 by default. There are at most seven checks in 30 s.
     pub samples: usize,
@@ -119,7 +120,7 @@ impl MassRemovalGuard {
         if lost == callable || lost as f64 > bound { missing } else { Vec::new() }
     }
 
-    /// Returns whether an update that removes or moves so many endpoints has to be compared with the snapshot.
+    /// Returns whether an update that removes or moves this many endpoints has to be compared with the snapshot.
     pub(super) fn may_miss(&self, old: &Snapshot, lost: usize, index: u64) -> bool {
         lost > 0 && self.bound(old, index).is_some_and(|bound| lost as f64 >= bound)
     }

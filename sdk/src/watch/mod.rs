@@ -40,7 +40,7 @@ pub use service_state::{Origin, WatchView, WithheldUpdate};
 pub(crate) use tick::tick;
 pub use watched_value::WatchedValue;
 
-// Only for our own programs.
+// Internals, public for the other crates of this workspace and for programs written for earlier releases.
 #[doc(hidden)]
 pub use self::{
     blocking_query::{BlockingQuery, BlockingQuerySettings, QueryParameters, Reply, Step},

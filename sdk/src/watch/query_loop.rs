@@ -75,7 +75,8 @@ impl<T> QueryLoop<T> {
         Self::new(registry, path, query, |response| from_json::<Vec<T>>(response).map(|rows| rows.into_iter().next()))
     }
 
-    /// Sends the query and returns its result. Queries that only confirm a response with the leader are sent within.
+    /// Sends the query and returns its result. Queries that only confirm a response with the leader are sent as part of
+    /// the same call.
     pub(crate) async fn next(&mut self) -> Update<Option<T>> {
         loop {
             tokio::time::sleep_until(self.resume).await;
@@ -143,7 +144,7 @@ pub(crate) fn query_settings(registry: &RegistryHandle) -> BlockingQuerySettings
     }
 }
 
-/// Returns the settings of queries that only the leader may answer, because a lagging server would mislead the caller.
+/// Returns the settings of queries that only the leader may serve, because a lagging server would mislead the caller.
 pub(crate) fn leader_only(registry: &RegistryHandle) -> BlockingQuerySettings {
     BlockingQuerySettings { stale: false, ..query_settings(registry) }
 }

@@ -1,5 +1,5 @@
-//! A token bucket that limits how often a watch sends a query, however fast the servers respond. A server may rightly
-//! repeatedly respond immediately. Pure: time is an argument.
+//! A token bucket that limits how often a watch sends a query, however fast the servers respond. A server may
+//! legitimately respond at once many times in a row. Pure: time is an argument.
 
 use std::time::Duration;
 

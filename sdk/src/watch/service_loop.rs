@@ -1,9 +1,9 @@
 //! The task that watches one service: follows its change stream, or sends blocking queries, and publishes snapshots.
 //!
-//! The first rows, and those after an error, are read by queries that do not block. Then the server is asked for changes;
-//! one without change streams answers as a blocking query. [`BlockingQuery`] decides what a response means. This task owns
-//! the timing: timeouts beyond the server's wait, waits after failures, the rate limit, and when the fallback source is
-//! used because no server has responded yet.
+//! The first rows, and those after an error, are read by queries that do not block. Then the server is asked for
+//! changes; one without change streams treats the request as a blocking query. [`BlockingQuery`] decides what a
+//! response means. This task owns the timing: timeouts beyond the server's wait, waits after failures, the rate limit,
+//! and when the fallback source is used because no server has responded yet.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -53,7 +53,7 @@ struct Rows {
     endpoints: Vec<Endpoint>,
     /// For a change, the instances that left; `endpoints` are only those that are new or differ then.
     gone: Option<Vec<Identity>>,
-    /// The whole answer as JSON; none if it is not needed.
+    /// The whole response as JSON; none if it is not needed.
     body: Option<Bytes>,
 }
 
@@ -86,7 +86,7 @@ impl ServiceLoop {
             tokio::time::sleep_until(rate.take(Instant::now())).await;
             let follows = query.question().index.is_some();
             if !follows {
-                // Changes count from the rows that the stream told, and others will be published.
+                // Close the stream: its changes are relative to its own rows, and other rows are about to be published.
                 self.changes = None;
             }
             let response = match self.shared.origin() {
@@ -233,7 +233,7 @@ impl ServiceLoop {
             };
             let lost = change.gone.len() + change.put.iter().filter(has_moved).count();
             if !change.is_whole && self.removal_guard.may_miss(&old, lost, change.meta.index.0) {
-                // The whole answer decides, and the leader.
+                // A suspicious change is decided on a complete response, which the leader must confirm.
                 let options = ReadOptions { index: None, wait: None, ..read_options(query) };
                 return self.rows(self.registry.api().read_raw(&self.path(), &options).await?);
             }
@@ -241,7 +241,7 @@ impl ServiceLoop {
             let gone = (!change.is_whole).then_some(change.gone);
             return Ok(Rows { meta: change.meta, endpoints: change.put, gone, body: change.body });
         }
-        // At first, and when the server ended the stream.
+        // Open a stream: at the start, and after the server has ended one.
         match self.registry.api().follow(&self.path(), &read_options(query)).await? {
             Followed::Whole(response) => self.rows(response),
             Followed::Lines(lines) => {

@@ -280,7 +280,7 @@ impl SnapshotSource for ServiceState {
         Box::pin(async {
             let mut snapshots = self.snapshot.subscribe();
             let first = snapshots.wait_for(|snapshot| snapshot.generation() > 0);
-            // The error of the call says that there is none.
+            // After a timeout, the call's own error reports the missing snapshot.
             let _ = tokio::time::timeout(self.patience, first).await;
         })
     }

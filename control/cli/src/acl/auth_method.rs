@@ -49,7 +49,7 @@ struct MethodWrite {
     /// Lifetime of its tokens, for example 1h
     #[arg(long, value_name = "TIME")]
     max_token_ttl: Option<String>,
-    /// Where its tokens are valid: local or global
+    /// Scope of its tokens: local or global
     #[arg(long)]
     token_locality: Option<String>,
     /// Settings as JSON; `-` reads standard input, `@FILE` a file
@@ -112,10 +112,10 @@ struct RuleWrite {
     /// Description
     #[arg(long)]
     description: Option<String>,
-    /// What a login gets: service, node, role, policy or templated-policy
+    /// Type of binding: service, node, role, policy or templated-policy
     #[arg(long, value_name = "TYPE")]
     bind_type: Option<String>,
-    /// Name of it; may refer to the login, for example web-${value.name}
+    /// Name to bind to; may refer to the login, for example web-${value.name}
     #[arg(long, value_name = "NAME")]
     bind_name: Option<String>,
     /// Apply the rule only to logins that match this expression

@@ -52,7 +52,7 @@ struct Bootstrap {
 struct SetAgentToken {
     #[command(flatten)]
     client: ClientFlags,
-    /// Use of the token: default, agent, recovery, replication, config_file_service_registration or dns
+    /// Type of the token: default, agent, recovery, replication, config_file_service_registration or dns
     kind: String,
     /// Secret of the token
     secret: crate::client::Secret,

@@ -16,7 +16,7 @@ pub(crate) fn print_object(value: &Value, shape: &ShapeFlag, lines: fn(&Value) -
 /// Prints a list of objects, with an empty line after each.
 pub(crate) fn listed(found: &[Value], shape: &ListFlag, lines: fn(&Value) -> String) -> Result<(), Failure> {
     if shape.is_data() {
-        // What other commands take to name the object.
+        // The fields by which other commands identify the object.
         let fields = ["AccessorID", "Name", "TemplateName", "ID"];
         return shape.print(&found, found.iter().filter_map(|row| fields.iter().find_map(|field| row[field].as_str())));
     }

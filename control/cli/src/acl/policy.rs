@@ -149,7 +149,7 @@ struct List {
     client: ClientFlags,
 }
 
-/// What differs between policies and roles.
+/// The differences between the commands for policies and for roles.
 #[derive(Debug, Clone, Copy)]
 struct ObjectType {
     what: &'static str,

@@ -122,7 +122,7 @@ struct Update {
 struct Copied {
     #[command(flatten)]
     which: Accessor,
-    /// Description [default: that of the original]
+    /// Description [default: the original token's description]
     #[arg(long)]
     description: Option<String>,
     #[command(flatten)]

@@ -1,4 +1,4 @@
-//! Prints the script for a shell, and answers the calls of that script.
+//! Prints the script for a shell, and serves the completion requests of that script.
 
 use std::collections::BTreeSet;
 
@@ -21,7 +21,7 @@ pub(crate) struct Completion {
     line: Option<String>,
 }
 
-/// Prints the script, for the name under which the program was called.
+/// Prints the script, for the name under which the binary was called.
 pub(crate) async fn run(completion: Completion, mut root: clap::Command, exit_codes: ExitCodes) -> CommandResult {
     if let Some(line) = &completion.line {
         root.build();

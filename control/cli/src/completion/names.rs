@@ -1,4 +1,4 @@
-//! Reads the names that an argument can have from the agent that the unfinished command would contact.
+//! Fetches the possible values of an argument from the agent that the unfinished command would contact.
 
 use std::time::Duration;
 
@@ -11,7 +11,8 @@ use crate::client::{ClientFlags, Target};
 /// How long a key press may wait for the agent.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// The names at a position. An error gives none: a message would disturb the line, and the command itself reports it.
+/// Fetches the names for a position. Returns none after an error: a message would disturb the line, and the command
+/// itself reports it.
 pub(super) async fn live(position: &Position<'_>) -> Vec<String> {
     let mut names = Vec::new();
     if let Some((target, fields)) = source(position)
@@ -23,7 +24,7 @@ pub(super) async fn live(position: &Position<'_>) -> Vec<String> {
     names
 }
 
-/// The request, and the fields that lead to the names in its answer.
+/// The request, and the fields that lead to the names in its response.
 fn source(position: &Position<'_>) -> Option<(Target, &'static [&'static str])> {
     let (path, fields): (&str, &[&str]) = match (&position.path[..], position.argument?.get_id().as_str()) {
         (["agent" | "tls" | "init", ..], _) | ([.., "create"], "name") => return None,

@@ -4,7 +4,7 @@ use clap::{Arg, Command};
 
 /// The end of a command line.
 pub(super) struct Position<'a> {
-    /// The names of the command.
+    /// The names of the command and its subcommands.
     pub(super) path: Vec<&'a str>,
     command: &'a Command,
     /// The argument whose value is being typed; none for a command or the name of a flag.
@@ -18,9 +18,9 @@ pub(super) struct Position<'a> {
 }
 
 impl<'a> Position<'a> {
-    /// None within quotes.
+    /// Parses the line; `None` if it ends inside quotes.
     pub(super) fn at_end(root: &'a Command, line: &str) -> Option<Self> {
-        // With the added letter, an empty last word is a word.
+        // Append a letter, so that splitting keeps an empty last word.
         let mut words = shlex::split(&format!("{line}x"))?;
         let mut begun = words.pop()?;
         begun.pop();

@@ -12,7 +12,7 @@ use crate::error::{CommandResult, PROBLEMS_FOUND};
 use crate::flags::ShapeFlag;
 use crate::output::write;
 
-/// Find out why something does not work, and what to do
+/// Diagnose problems and suggest remedies
 ///
 /// Examines the whole path: the connection to the agent, TLS, clocks, the token, DNS, quorum and gossip, the services and
 /// resources of the node, and the calls that SDKs and sidecars report. With SERVICE, it also connects to the ports of the

@@ -1,4 +1,4 @@
-//! A question to the DNS server of the node.
+//! Queries the node's DNS server.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -7,22 +7,22 @@ use hickory_proto::op::{Message, Query, ResponseCode};
 use hickory_proto::rr::{Name, RecordType};
 use tokio::net::{UdpSocket, lookup_host};
 
-/// How long an answer may take.
+/// The timeout for a response.
 const ANSWER_MAX: Duration = Duration::from_secs(2);
 
-/// What the DNS server answered.
+/// The DNS server's response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Reply {
-    /// So many addresses.
+    /// The number of addresses returned.
     Addresses(usize),
-    /// An error, by its name.
+    /// The name of the response code.
     Refused(String),
 }
 
 /// Asks a server for the addresses of a name.
 ///
 /// # Errors
-/// The reason, if there is no answer.
+/// The reason, if there is no response.
 pub(super) async fn ask(host: &str, port: u16, name: &str) -> Result<Reply, String> {
     let exchange = tokio::time::timeout(ANSWER_MAX, exchange(host, port, name));
     exchange.await.unwrap_or_else(|_| Err(format!("no answer within {}s", ANSWER_MAX.as_secs())))

@@ -1,4 +1,4 @@
-//! Everything that the examination found, in the order in which it went on.
+//! Gathers the facts that `doctor` judges, in the order of the path.
 
 use super::node::{self, NodeFacts};
 use super::server::{self, ServerFacts};
@@ -7,17 +7,17 @@ use crate::client::ClientFlags;
 use crate::error::Failure;
 use crate::status;
 
-/// What was found. Each part is examined only if the one before it allows it.
+/// The gathered facts. Each part is examined only if the one before it allows it.
 #[derive(Debug)]
 pub(super) struct Facts {
-    /// What sets the address of the agent.
+    /// The flag or variable that sets the agent's address.
     pub(super) address_source: String,
     pub(super) servers: Vec<ServerFacts>,
     /// Why no request can be sent, if the settings are invalid.
     pub(super) settings: Result<(), Failure>,
-    /// The node that answers.
+    /// The contacted node.
     pub(super) node: Option<NodeFacts>,
-    /// The cluster, as it sees it.
+    /// The cluster, as the contacted node sees it.
     pub(super) cluster: Option<status::Report>,
     /// The named service.
     pub(super) service: Option<ServiceFacts>,

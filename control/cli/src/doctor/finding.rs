@@ -2,11 +2,11 @@
 
 use serde::Serialize;
 
-/// What came of a check. In order of importance.
+/// The outcome of a check, ordered by severity.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum Outcome {
-    /// In order.
+    /// Healthy.
     Ok,
     /// Not examined; the text says why.
     Skipped,
@@ -22,7 +22,7 @@ pub(super) enum Outcome {
 pub(super) enum Part {
     /// The port of the API.
     Connection,
-    /// Its certificate, and the authority of the service mesh.
+    /// The API's certificate, and the CA of the service mesh.
     Tls,
     /// The clocks of this machine and of the servers.
     Clock,
@@ -57,22 +57,22 @@ pub(super) struct Finding {
 pub(super) struct Findings(pub(super) Vec<Finding>);
 
 impl Findings {
-    /// Adds what is in order.
+    /// Records a passed check.
     pub(super) fn ok(&mut self, part: Part, text: impl Into<String>) {
         self.add(part, Outcome::Ok, text, "");
     }
 
-    /// Adds what was not examined.
+    /// Records a skipped check.
     pub(super) fn skipped(&mut self, part: Part, text: impl Into<String>) {
         self.add(part, Outcome::Skipped, text, "");
     }
 
-    /// Adds what works, but should be changed.
+    /// Records something that works, but should be changed.
     pub(super) fn warning(&mut self, part: Part, text: impl Into<String>, remedy: impl Into<String>) {
         self.add(part, Outcome::Warning, text, remedy);
     }
 
-    /// Adds what does not work.
+    /// Records a failed check.
     pub(super) fn failed(&mut self, part: Part, text: impl Into<String>, remedy: impl Into<String>) {
         self.add(part, Outcome::Failed, text, remedy);
     }

@@ -1,4 +1,4 @@
-//! The node that answers: its token, its services and its resources, as far as its API shows them.
+//! The contacted node: its token, its services and its resources, as far as its API shows them.
 
 use std::collections::BTreeMap;
 
@@ -9,12 +9,12 @@ use crate::client::{Api, ClientFlags, Target};
 use crate::error::Failure;
 use crate::sight::Sight;
 
-/// What the node showed.
+/// The facts about the contacted node.
 #[derive(Debug)]
 pub(super) struct NodeFacts {
     /// Its settings and statistics.
     pub(super) own: Sight<Value>,
-    /// What sets the token; none without one.
+    /// The flag or variable that sets the token; `None` without a token.
     pub(super) token_source: Option<String>,
     /// The token.
     pub(super) token: Sight<Value>,
@@ -26,7 +26,7 @@ pub(super) struct NodeFacts {
     pub(super) host: Sight<Value>,
     /// Its metrics as Prometheus text.
     pub(super) metrics: Option<String>,
-    /// What its DNS server answers for its own service; none if it has no DNS server, or its port is unknown.
+    /// The DNS response for the node's own service; none if it has no DNS server, or its port is unknown.
     pub(super) dns: Option<(u16, Result<dns::Reply, String>)>,
 }
 
@@ -66,7 +66,7 @@ pub(super) async fn examine(flags: &ClientFlags, api: &Api, host: Option<&str>) 
         registered,
         catalogued,
         host: host_info,
-        // A node that does not show them is not at fault.
+        // Missing metrics are not a problem of the node.
         metrics: metrics.ok().map(|answer| String::from_utf8_lossy(&answer.body).into_owned()),
         dns: None,
     };

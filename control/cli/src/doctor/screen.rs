@@ -1,9 +1,9 @@
-//! Prints the findings for people.
+//! Prints the findings as text.
 
 use super::finding::{Findings, Outcome, Part};
 use crate::terminal::{Terminal, Tone};
 
-/// Where texts begin.
+/// The column at which the text of a finding begins.
 const INDENT: usize = 8;
 
 /// The findings as text, by part.
@@ -24,7 +24,7 @@ pub(super) fn screen(findings: &Findings, terminal: &Terminal) -> String {
         };
         let gap = " ".repeat(INDENT - 2 - word.len());
         out.push_str(&format!("  {}{gap}{}\n", terminal.paint(tone, word), terminal.wrap(INDENT, &finding.text)));
-        // Findings with the same remedy are often many.
+        // Print a remedy once for consecutive findings that share it.
         let is_repeated = findings.0.get(place + 1).is_some_and(|next| next.remedy == finding.remedy);
         if !finding.remedy.is_empty() && !is_repeated {
             let remedy = terminal.wrap(INDENT + 4, &finding.remedy);

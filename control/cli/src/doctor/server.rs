@@ -1,4 +1,4 @@
-//! One address of the API: whether a program listens there, what it speaks, its certificate and its clock.
+//! One address of the API: whether a program listens there, its protocol, its certificate and its clock.
 
 use std::io;
 use std::time::{Duration, SystemTime};
@@ -15,12 +15,12 @@ use crate::error::Failure;
 use crate::sight::Sight;
 use crate::status::Member;
 
-/// How long a connection may take.
+/// The timeout for opening a connection.
 const CONNECT_MAX: Duration = Duration::from_secs(3);
-/// How long an answer may take.
+/// The timeout for a response.
 const ANSWER_MAX: Duration = Duration::from_secs(5);
 
-/// What one address of the API showed.
+/// The facts about one API address.
 #[derive(Debug)]
 pub(super) struct ServerFacts {
     /// The address as configured.
@@ -29,14 +29,14 @@ pub(super) struct ServerFacts {
     pub(super) connected: Result<Duration, io::Error>,
     /// The certificate, or why there is no TLS; none if the address is neither `https://` nor refuses HTTP.
     pub(super) certificate: Option<Result<Certificate, String>>,
-    /// The answer to a request; none if there is no connection.
+    /// The response to a request; none if there is no connection.
     pub(super) answer: Option<Result<Answer, Failure>>,
 }
 
-/// What an answer showed.
+/// The facts taken from a response.
 #[derive(Debug)]
 pub(super) struct Answer {
-    /// How far its clock is ahead of the one of this machine, in seconds; none if it does not send its time.
+    /// How far the server's clock is ahead of the local clock, in seconds; none if it does not send its time.
     pub(super) clock_ahead: Option<i64>,
     /// The members that it knows.
     pub(super) members: Sight<Vec<Member>>,
@@ -71,7 +71,7 @@ pub(super) async fn connect(address: &Address) -> io::Result<()> {
     tokio::time::timeout(CONNECT_MAX, opened).await.unwrap_or_else(|elapsed| Err(elapsed.into()))
 }
 
-/// Why there is no connection, without the number of the error.
+/// Describes a connection error, without the OS error number.
 pub(super) fn reason(error: &io::Error) -> String {
     let text = error.to_string();
     text.split(" (os error").next().unwrap_or_default().to_lowercase()
@@ -82,13 +82,13 @@ async fn answer(flags: &ClientFlags) -> Result<Answer, Failure> {
     let sent = SystemTime::now();
     let answer = api.client.request_within(Method::GET, "/v1/status/leader", Bytes::new(), ANSWER_MAX).await?;
     let answer = success("reading the leader", answer)?;
-    // Another program may answer every request.
+    // Another program on this port may respond to every request.
     let _: String = decode("this is no agent", &answer)?;
     let clock_ahead = answer.header("date").and_then(seconds).map(|theirs| ahead(theirs, sent, SystemTime::now()));
     Ok(Answer { clock_ahead, members: api.look(Target::new("/v1/agent/members")).await? })
 }
 
-/// How far a clock is ahead. Its time was read between two times of this clock, and is cut to a second.
+/// How far a remote clock is ahead. It was read between two readings of the local clock, and truncated to seconds.
 fn ahead(theirs: i64, sent: SystemTime, received: SystemTime) -> i64 {
     let seconds = |time: SystemTime| {
         let since = time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();

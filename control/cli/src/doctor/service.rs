@@ -16,21 +16,21 @@ use crate::error::Failure;
 use crate::resolve::{nearest_service, rule_entries};
 use crate::sight::Sight;
 
-/// How many ports are tried, and how many at the same time.
+/// The maximum number of ports to try, in total and concurrently.
 const PORTS_MAX: usize = 200;
 const CONNECTIONS: usize = 16;
 
-/// What is known of the service.
+/// The facts about the service.
 #[derive(Debug)]
 pub(super) struct ServiceFacts {
     pub(super) name: String,
-    /// Its instances, with the result of a connection to each. Of more than 200, the others are not tried.
+    /// Its instances, with the result of a connection to each. At most 200 are tried.
     pub(super) instances: Sight<Vec<Instance>>,
     /// A known service with a similar name, if it has no instance.
     pub(super) near: Option<String>,
     /// Why its rules cannot be followed, if so.
     pub(super) rules: Result<(), String>,
-    /// What DNS answers for its name; none without a DNS server.
+    /// The DNS response for the service's name; none without a DNS server.
     pub(super) dns: Option<Result<dns::Reply, String>>,
 }
 
@@ -81,7 +81,7 @@ pub(super) async fn examine(
 
 async fn instance(entry: ServiceEntry, is_tried: bool) -> Instance {
     let endpoint = endpoint(&entry);
-    // An instance without a port may listen on a Unix socket, which is of its own host.
+    // An instance without a port may listen on a Unix socket, which only its own host can reach.
     let connected = match is_tried && endpoint.port() > 0 {
         true => Some(connect(&Address::new(endpoint.host(), endpoint.port())).await),
         false => None,

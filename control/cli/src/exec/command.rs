@@ -25,7 +25,7 @@ use crate::flags::{ShellFlag, listen, time};
 use crate::input::data;
 use crate::output::{print_note, write_if_read};
 
-/// The exit code if the command failed on a node or did not exit.
+/// The exit code if the command failed on a node or did not exit there.
 const FAILED_THERE: u8 = 2;
 /// How long the session, and with it the remote programs, outlives this command.
 const TTL: Duration = Duration::from_secs(15);

@@ -1,4 +1,4 @@
-//! `exec`: run a program on other nodes and print what it says.
+//! `exec`: run a program on other nodes and print its output.
 
 mod command;
 mod results;

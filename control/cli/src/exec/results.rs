@@ -17,7 +17,7 @@ pub(crate) struct News {
     pub(crate) part: Part,
 }
 
-/// Finds new keys below a job's folder. Remembers only the last one of each node.
+/// Finds new keys below a job's directory. Remembers only the last one of each node.
 #[derive(Debug)]
 pub(crate) struct Tree {
     job: JobKeys,
@@ -31,7 +31,7 @@ impl Tree {
         Tree { job, last: HashMap::new() }
     }
 
-    /// The new results among all keys. Those of a node are ordered: the acknowledgement, the output, the exit code.
+    /// The new results among all keys. A node's results are ordered: the acknowledgement, the output, the exit code.
     pub(crate) fn new_results(&mut self, keys: &[String]) -> Vec<News> {
         let found = keys.iter().filter_map(|key| self.job.read(key));
         let is_news = |(node, part): &(&str, Part)| self.last.get(*node).is_none_or(|last| part > last);

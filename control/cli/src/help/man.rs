@@ -6,10 +6,10 @@ use clap::{Args, Command};
 
 use crate::error::{CommandResult, Failure, Kind};
 
-/// Write the manual pages of all commands into a folder
+/// Write the manual pages of all commands into a directory
 #[derive(Debug, Args)]
 pub(crate) struct Man {
-    /// Folder; created if it does not exist
+    /// Directory; created if it does not exist
     folder: PathBuf,
 }
 

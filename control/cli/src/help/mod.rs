@@ -1,4 +1,4 @@
-//! What describes the commands: the examples in help texts, and the manual pages.
+//! Documentation of the commands: the examples in help texts, and the manual pages.
 
 mod examples;
 pub(crate) mod man;

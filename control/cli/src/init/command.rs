@@ -1,4 +1,4 @@
-//! The arguments of `init`, and how its folder is written: completely or not at all.
+//! The arguments of `init`, and how its directory is written: completely or not at all.
 
 use std::fs;
 use std::io::{self, Write as _};
@@ -14,20 +14,20 @@ use crate::output::{cells, print_line, table};
 
 /// Create configuration, certificates, keys and units for a new cluster
 ///
-/// Writes one folder, with a part for each server, and prints the steps that start the cluster. TLS, gossip encryption and
-/// access control are on. Nothing is installed, started or overwritten.
+/// Writes one directory, with a part for each server, and prints the steps that start the cluster. TLS, gossip
+/// encryption and access control are on. Nothing is installed, started or overwritten.
 #[derive(Debug, Args)]
 pub(crate) struct Init {
-    /// Name and IP address of a server; repeat it for three or five
+    /// Name and IP address of a server; repeat for a cluster of three or five
     #[arg(long, value_name = "NAME=ADDRESS", default_value = "s1=127.0.0.1", value_parser = server)]
     server: Vec<Server>,
     /// Name of the datacenter
     #[arg(long, value_name = "NAME", default_value = "dc1", value_parser = label)]
     datacenter: String,
-    /// Lifetime of the certificates of the servers
+    /// Lifetime of the server certificates, in days
     #[arg(long, default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=1825))]
     days: u32,
-    /// Folder to create
+    /// Directory to create
     #[arg(default_value = "cluster")]
     folder: PathBuf,
 }

@@ -21,7 +21,7 @@ pub(super) struct Server {
     pub(super) address: IpAddr,
 }
 
-/// What the user chose.
+/// The cluster that the user asked for.
 pub(super) struct Cluster {
     pub(super) servers: Vec<Server>,
     pub(super) datacenter: String,
@@ -40,7 +40,7 @@ impl Cluster {
         let (gossip_key, management_token, dns_token) = (gossip_key()?, Uuid::new_v4(), Uuid::new_v4());
         let url = |server: &Server| format!("https://{}", SocketAddr::new(server.address, HTTPS_PORT));
         let urls = self.servers.iter().map(url).collect::<Vec<_>>().join(",");
-        // The names of the authority's files are those that `tls cert create` looks for.
+        // The CA's files have the names that `tls cert create` expects.
         let common = [
             ("consul-agent-ca.pem", ca.certificate.clone()),
             ("consul-agent-ca-key.pem", ca.key.clone()),

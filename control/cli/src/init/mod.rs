@@ -1,4 +1,5 @@
-//! `init`: everything that a new secure cluster needs, in one folder. `files` makes the contents, `command` writes them.
+//! `init`: everything that a new secure cluster needs, in one directory. `files` makes the contents, `command` writes
+//! them.
 
 mod command;
 mod files;

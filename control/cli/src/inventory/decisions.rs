@@ -1,4 +1,4 @@
-//! Makes, ends and lists operators' decisions, which outlast the registrations of an instance or a node.
+//! Creates, deletes and lists operators' decisions, which outlast the registrations of an instance or a node.
 
 use std::fmt;
 
@@ -24,10 +24,10 @@ const DECISIONS: Layout = Layout {
     wide: &["Warning", "Retention"],
 };
 
-/// How long a decision lasts without its subject.
+/// How long a decision is kept after its instance or node is deregistered.
 #[derive(Debug, Args)]
 pub(crate) struct Expiry {
-    /// End all decisions about it when it has been deregistered this long
+    /// Delete its maintenance and weight once it has been deregistered this long
     #[arg(long, value_name = "TIME", default_value = "24h", value_parser = positive_time)]
     forget_after: String,
 }
@@ -52,7 +52,7 @@ pub(super) enum About {
     Weight,
 }
 
-/// What operators decided about an instance or a node.
+/// An operator's decision about an instance or a node.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct Decision {
@@ -104,7 +104,7 @@ async fn send(api: &Api, doing: &str, method: Method, target: Target) -> Result<
     }
 }
 
-/// The decisions about instances with this id that are not registered; about such nodes if it is empty.
+/// Lists the decisions about deregistered instances with this id, or about deregistered nodes if the id is empty.
 pub(super) async fn of_deregistered(api: &Api, instance: &str) -> Result<Vec<Decision>, Failure> {
     // A release without the route has no decisions.
     let all: Option<Vec<Decision>> = api.json_if("reading the decisions", Target::new(PATH)).await?;

@@ -1,4 +1,4 @@
-//! `events`: what happened in the cluster.
+//! `events`: recent changes in the cluster.
 
 use clap::{Args, Subcommand};
 

@@ -14,10 +14,11 @@ use crate::error::{CommandResult, Failure, Kind};
 use crate::flags::listen;
 use crate::output::{print_error, print_note};
 
-/// The least time between two reads, which limits the load of a registry that changes all the time.
+/// The minimum time between two reads, which limits the load of a registry that changes all the time.
 const ROUND_MIN: Duration = Duration::from_millis(500);
 
-/// Calls `each` with every answer. Once the first read has succeeded, only a refused token is an error: the agent may restart.
+/// Calls `each` with every response. Once the first read has succeeded, only a refused token is an error: the agent may
+/// restart.
 pub(super) async fn follow<T: DeserializeOwned>(
     api: &Api,
     target: Target,
@@ -27,7 +28,7 @@ pub(super) async fn follow<T: DeserializeOwned>(
     let rounds = async {
         let (first, index) = read(api, &target, None).await?;
         each(first)?;
-        // None after a failure.
+        // The index is `None` after a failed read.
         let mut index = Some(index);
         loop {
             let next = Instant::now() + ROUND_MIN;

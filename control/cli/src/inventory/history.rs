@@ -15,10 +15,10 @@ use crate::output::{print_line, print_note, printable_cell, text, write};
 use crate::terminal::{Terminal, Tone};
 use crate::yaml::yaml;
 
-/// The most rows that one read returns.
+/// The maximum number of rows that one read returns.
 const ROWS_MAX: u16 = 1000;
 
-/// The flags of the commands that print what happened.
+/// The flags of the commands that print a history.
 #[derive(Debug, Args)]
 #[group(skip)]
 pub(crate) struct History {

@@ -1,4 +1,4 @@
-//! Finds an instance by its id, and changes it. Who keeps it registered decides whether a drain deregisters it.
+//! Finds an instance by its id, and changes it. The owner of its registration decides whether a drain deregisters it.
 
 use std::time::Duration;
 
@@ -35,7 +35,7 @@ pub(crate) struct Which {
     client: ClientFlags,
 }
 
-/// Who keeps an instance registered.
+/// The owner of an instance's registration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Owner {
     Application,
@@ -71,7 +71,8 @@ impl Which {
         maintenance.set(&instance.subject()).await
     }
 
-    /// Takes the instance out of use, waits for calls in flight, and deregisters it unless it would return.
+    /// Takes the instance out of use, waits for calls in flight, and deregisters it unless its owner would register it
+    /// again.
     pub(super) async fn drain(&self, wait: Duration, consent: &Consent, expiry: &Expiry) -> Result<(), Failure> {
         let instance = self.find().await?;
         let (id, node) = (&self.instance, &instance.node.name);
@@ -102,7 +103,7 @@ impl Which {
                 return print_line(format!("{id} is drained"));
             }
             Ok(now) => now.deregister().await?,
-            // It has deregistered itself.
+            // The instance has deregistered itself.
             Err(failure) if failure.kind == Kind::NotFound => {}
             Err(failure) => return Err(failure),
         }
@@ -110,7 +111,7 @@ impl Which {
         print_line(format!("{id} is drained and deregistered"))
     }
 
-    /// Lets the weights of the instance's registration count again.
+    /// Restores the weights from the instance's registration.
     pub(super) async fn reset_weight(&self) -> Result<(), Failure> {
         let id = &self.instance;
         let node = match self.find().await {
@@ -164,7 +165,7 @@ impl Which {
         Ok(Instance { api, id, node, definition, owner, is_last })
     }
 
-    /// The place of the node, and the instance.
+    /// Returns the index of the node, and the instance.
     fn select(&self, nodes: &[Node]) -> Result<(usize, Value), Failure> {
         let id = &self.instance;
         let mut found: Vec<_> = instances(nodes).filter(|(_, instance)| instance["ID"] == *id).collect();
@@ -186,13 +187,13 @@ impl Which {
     }
 }
 
-/// All instances, each with the place of its node.
+/// All instances, each with the index of its node.
 fn instances(nodes: &[Node]) -> impl Iterator<Item = (usize, &Value)> {
     nodes.iter().enumerate().flat_map(|(at, node)| node.services.iter().map(move |instance| (at, instance)))
 }
 
 impl Instance {
-    /// Sets its weight while it passes, and optionally that with a warning.
+    /// Sets the instance's passing weight, and optionally its warning weight.
     pub(super) async fn set_weight(&self, passing: u16, warning: Option<u16>, expiry: &Expiry) -> Result<(), Failure> {
         let doing = format!("setting the weight of {}", self.id);
         let target = About::Weight.target(&self.node.name, &self.id).parameter("passing", passing);
@@ -210,7 +211,7 @@ impl Instance {
             Owner::Application => {
                 self.node.checks.iter().any(|check| *check.instance.as_str() == self.id && is_alive(check))
             }
-            // Also one that is down: it has the instance in its data directory.
+            // Even an agent that is down keeps the instance in its data directory.
             Owner::OtherAgent => true,
             Owner::ContactedAgent | Owner::Catalog => false,
         }

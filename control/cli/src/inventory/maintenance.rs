@@ -31,12 +31,12 @@ pub(super) struct Subject<'a> {
     pub(super) node: &'a Node,
     /// Empty for the node itself.
     pub(super) instance: &'a str,
-    /// Whether the contacted agent keeps it registered, and with it a maintenance of Consul's routes.
+    /// Whether the contacted agent owns the registration, and thus any maintenance started through Consul's routes.
     pub(super) is_local: bool,
 }
 
 impl Maintenance {
-    /// Does what the flags say.
+    /// Starts or ends the maintenance, according to the flags.
     pub(super) async fn set(&self, subject: &Subject<'_>) -> Result<(), Failure> {
         if self.disable {
             return subject.end().await;
@@ -54,7 +54,7 @@ pub(super) async fn end_for_deregistered(api: &Api, node: &str, instance: &str) 
 }
 
 impl Subject<'_> {
-    /// Takes it out of use.
+    /// Starts the maintenance.
     pub(super) async fn start(&self, reason: &str, expiry: &Expiry) -> Result<(), Failure> {
         let (api, name) = (self.api, self.name());
         let doing = format!("starting the maintenance of {name}");

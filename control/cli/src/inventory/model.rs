@@ -60,12 +60,12 @@ impl Node {
     }
 }
 
-/// The status that checks give together.
+/// The aggregate status of the checks.
 pub(super) fn status(checks: &[&HealthCheck]) -> &'static str {
     AggregatedStatus::of(checks.iter().map(|check| (check.id.as_str(), check.status))).as_str()
 }
 
-/// The error for a name that does not exist, with the most similar one, or else the command that lists them.
+/// The error for an unknown name. It suggests the most similar name, or else the command that lists all names.
 pub(super) fn unknown(what: &str, name: &str, known: impl Iterator<Item = String>, list: &str) -> Failure {
     let nearest = known.map(|known| (strsim::damerau_levenshtein(&known, name), known)).min();
     Failure::new(Kind::NotFound, format!("there is no {what} {name:?}")).hint(match nearest {

@@ -36,7 +36,7 @@ pub(crate) enum Nodes {
         #[command(flatten)]
         history: History,
     },
-    /// Take all instances of a node out of use, or put them back
+    /// Start or end the maintenance of a node and all its instances
     #[command(aliases = ["maint", "drain"])]
     Maintenance {
         /// Name of the node

@@ -112,7 +112,7 @@ pub(super) fn check(check: &HealthCheck) -> Value {
     })
 }
 
-/// What the check says that decides the status; empty if all pass.
+/// The output of the check that determines the status; empty if all checks pass.
 fn reason(checks: &[&HealthCheck]) -> String {
     let combined = status(checks);
     match (combined, checks.iter().find(|check| status(&[check]) == combined)) {

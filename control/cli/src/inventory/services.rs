@@ -48,7 +48,7 @@ pub(crate) enum Operation {
         #[command(flatten)]
         history: History,
     },
-    /// Take an instance out of use, or put it back
+    /// Start or end the maintenance of an instance
     #[command(alias = "maint")]
     Maintenance {
         #[command(flatten)]
@@ -56,9 +56,9 @@ pub(crate) enum Operation {
         #[command(flatten)]
         which: Which,
     },
-    /// Take an instance out of use, wait, and deregister it unless it would return
+    /// Take an instance out of use, wait, and deregister it unless its owner would register it again
     Drain {
-        /// Time for calls in flight
+        /// Time to wait for calls in flight
         #[arg(long, value_name = "TIME", default_value = "30s")]
         wait: String,
         #[command(flatten)]

@@ -19,7 +19,7 @@ const CLEAR: &str = "\u{1b}[H\u{1b}[J";
 /// The columns of a kind of rows. A row is a JSON object, and a column has the name of its field.
 #[derive(Debug)]
 pub(super) struct Layout {
-    /// What the rows are, in the plural.
+    /// The plural noun for the rows.
     pub(super) what: &'static str,
     /// The fields that tell rows apart; `-o name` prints the first.
     pub(super) key: &'static [&'static str],
@@ -41,7 +41,7 @@ impl Layout {
         Ok(0)
     }
 
-    /// Prints a part of a list that has no end: as JSON one line for each row, as YAML one document.
+    /// Prints more rows of a stream: one JSON line or one YAML document per row.
     fn append(&self, rows: &[Value], shape: &ListFlag, is_first: bool) -> Result<(), Failure> {
         let mut each = rows.iter();
         match shape.shape {
@@ -96,7 +96,7 @@ impl Layout {
     }
 }
 
-/// A field as a cell; of a text only the first line.
+/// Formats a field as a cell, keeping only the first line of a string.
 pub(super) fn cell(row: &Value, field: &str) -> Cell {
     let shown = match &row[field] {
         Value::Array(items) => items.iter().filter_map(Value::as_str).collect::<Vec<_>>().join(","),

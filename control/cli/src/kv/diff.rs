@@ -15,7 +15,7 @@ use crate::input::data;
 use crate::output::write;
 use crate::terminal::{Terminal, Tone};
 
-/// After this time, a comparison gives a longer difference than the shortest one.
+/// After this time, the comparison settles for a diff that may not be minimal.
 const SEARCH_MAX: Duration = Duration::from_secs(2);
 
 /// Compare a key with another key or a file; exit with 8 if they differ
@@ -32,7 +32,7 @@ pub(super) struct Diff {
     other: String,
 }
 
-/// Values, and flags where they are known, by the part of the key behind the prefix.
+/// Values, and flags where they are known, by the part of the key after the prefix.
 type Side = BTreeMap<String, (Vec<u8>, Option<u64>)>;
 
 /// Runs `kv diff`.
@@ -89,7 +89,7 @@ fn difference(old: Option<&(Vec<u8>, Option<u64>)>, new: Option<&(Vec<u8>, Optio
     let mut text = match (std::str::from_utf8(before), std::str::from_utf8(after)) {
         _ if before == after => String::new(),
         (Ok(before), Ok(after)) => {
-            // Most values have no final line break: it is worth a note only where the two differ in it.
+            // Most values have no final line break: note its absence only if the two values differ in that.
             let is_noted = old.is_some() && new.is_some() && before.ends_with('\n') != after.ends_with('\n');
             let lines = TextDiff::configure().timeout(SEARCH_MAX).diff_lines(before, after);
             lines.unified_diff().missing_newline_hint(is_noted).to_string()

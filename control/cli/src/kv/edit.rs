@@ -34,7 +34,7 @@ pub(super) async fn run(edit: Edit) -> CommandResult {
     file.write_all(&before).map_err(failed)?;
     open_editor(file.path()).await?;
     let mut after = data(&format!("@{}", file.path().display()))?;
-    // Editors end the last line; a value such as a number must not get that line break.
+    // Editors append a line break; a value such as a number must not get that line break.
     if !before.ends_with(b"\n") && after.ends_with(b"\n") {
         after.pop();
     }

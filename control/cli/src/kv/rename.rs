@@ -63,13 +63,13 @@ pub(super) async fn run(flags: Move) -> CommandResult {
             }
         }
     }
-    // Only now, because a closed pipe ends the command.
+    // Print only after moving, because a closed pipe ends the command.
     let verb = if flags.dry_run { "Would move" } else { "Moved" };
     steps.iter().try_for_each(|step| print_line(format!("{verb}: {} -> {}", step.row.key, step.to)))?;
     Ok(0)
 }
 
-/// Reads the keys, and refuses before the first change what is known to fail.
+/// Reads the keys, and rejects a move that is certain to fail before anything changes.
 async fn plan(api: &Api, flags: &Move) -> Result<Vec<Step>, Failure> {
     let (from, to) = (without_leading_slash(&flags.key), without_leading_slash(&flags.other));
     if from.ends_with('/') != to.ends_with('/') {

@@ -1,4 +1,4 @@
-//! `kv tree`: the keys as folders.
+//! `kv tree`: the keys as directories.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ Examples:
   callboard kv tree
   callboard kv tree -depth 1 app/")]
 pub(super) struct Tree {
-    /// Show only so many levels, and the number of keys below them
+    /// Maximum number of levels to show; deeper keys are only counted
     #[arg(long, value_name = "LEVELS", default_value_t = usize::MAX, hide_default_value = true)]
     depth: usize,
     #[command(flatten)]
@@ -25,7 +25,7 @@ pub(super) struct Tree {
     prefix: Option<String>,
 }
 
-/// A folder: its folders and keys by name. A name can be both.
+/// A directory: its directories and keys by name. A name can be both.
 #[derive(Debug, Default)]
 struct Folder {
     folders: BTreeMap<String, Folder>,
@@ -44,7 +44,7 @@ impl Folder {
         self.keys.len() + self.folders.values().map(Folder::len).sum::<usize>()
     }
 
-    /// Adds a line for each entry: the folders first.
+    /// Adds a line for each entry: the directories first.
     fn lines(&self, level: usize, depth: usize, lines: &mut Vec<String>) {
         let indent = "  ".repeat(level);
         for (name, folder) in &self.folders {
@@ -55,7 +55,7 @@ impl Folder {
                 lines.push(format!("{indent}{name}/  ({} keys)", folder.len()));
             }
         }
-        // A key that ends with a slash has an empty name: it is the folder itself.
+        // A key that ends with a slash has an empty name: it is the directory itself.
         lines.extend(self.keys.iter().filter(|name| !name.is_empty()).map(|name| format!("{indent}{name}")));
     }
 }
@@ -71,7 +71,7 @@ pub(super) async fn run(tree: Tree) -> CommandResult {
     let Some(keys) = found else {
         return Err(Failure::new(Kind::NotFound, format!("there is no key that begins with {prefix:?}")));
     };
-    // The names begin behind the last slash of the prefix.
+    // The names begin after the last slash of the prefix.
     let start = prefix.rfind('/').map_or(0, |slash| slash + 1);
     let mut root = Folder::default();
     keys.iter().filter_map(|key| key.get(start..)).for_each(|key| root.add(key));

@@ -88,7 +88,7 @@ pub(crate) struct Row {
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct RegistryContents {
     rows: BTreeMap<(RowKind, String), Value>,
-    /// What could not be copied, with the reason.
+    /// The objects that could not be copied, with the reason.
     pub(crate) left: BTreeSet<String>,
     /// The nodes that run an agent, which keeps its own row.
     pub(crate) agents: BTreeSet<String>,
@@ -104,7 +104,7 @@ struct Document {
     left: BTreeSet<String>,
 }
 
-/// The difference of a row to the target.
+/// How a row differs from the target.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Change {
     /// The target does not have the row.

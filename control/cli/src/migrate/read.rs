@@ -1,7 +1,7 @@
 //! Reads the contents of a registry from a Callboard or Consul agent.
 //!
-//! What cannot be read, or is managed by an agent itself, is left out with a note. This file decides which fields of a
-//! row are copied.
+//! Objects that cannot be read, or that an agent manages itself, are left out with a note. This file decides which
+//! fields of a row are copied.
 
 use callboard_cluster::identity::CONSUL_SERVICE;
 use callboard_proto::api::kv::KvShown;
@@ -72,7 +72,7 @@ pub(crate) fn kind_order(kind: &str) -> usize {
     KINDS.iter().position(|known| *known == kind).unwrap_or(KINDS.len())
 }
 
-/// Reads everything; of the keys only those with a prefix.
+/// Reads the whole registry, but only the keys with the prefix.
 pub(crate) async fn read(api: &Api, what: &'static str, prefix: &str) -> Result<RegistryContents, Failure> {
     let mut portable = RegistryContents::default();
     catalog(api, what, &mut portable).await?;

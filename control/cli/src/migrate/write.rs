@@ -17,9 +17,9 @@ use crate::error::{Failure, Kind};
 use crate::output::text;
 use crate::progress::{Progress, Unit};
 
-/// The most operations in a transaction, which every Consul version accepts.
+/// The maximum number of operations in a transaction, which every Consul version accepts.
 const BATCH: usize = 64;
-/// The largest transaction, in bytes.
+/// The maximum size of a transaction, in bytes.
 const BATCH_BYTES: usize = 256 << 10;
 
 /// Writes every new or changed row.

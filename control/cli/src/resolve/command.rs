@@ -51,7 +51,7 @@ pub(crate) struct Resolve {
     /// Kind of client: the SDK and the sidecar follow all rules, gRPC's own balancer some of them
     #[arg(long = "client", value_name = "KIND", default_value = "sdk")]
     kind: ClientKind,
-    /// Key by which the client chooses the instance, if its policy does
+    /// Hash key of the call, for policies that choose by key
     #[arg(long)]
     key: Option<String>,
     #[command(flatten)]

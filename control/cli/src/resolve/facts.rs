@@ -14,7 +14,7 @@ use crate::client::{Api, Target};
 use crate::error::{Failure, Kind};
 use crate::sight::Sight;
 
-/// Reads the config entries that clients follow. Returns with them whether some may be missing.
+/// Reads the config entries that clients follow. Also returns whether some may be missing.
 ///
 /// # Errors
 /// If they cannot be read for another reason than a missing permission.
@@ -36,7 +36,7 @@ pub(crate) async fn rule_entries(api: &Api) -> Result<(Vec<ConfigEntry>, bool), 
     Ok((entries, is_incomplete))
 }
 
-/// Reads the facts. Returns with them whether instances or rules are missing that the token may not read.
+/// Reads the facts. Also returns whether instances or rules are missing that the token may not read.
 ///
 /// # Errors
 /// If the service is unknown, or its rules cannot be followed.

@@ -1,4 +1,4 @@
-//! Prints the explanation for people.
+//! Prints the explanation as text.
 
 use callboard_node::catalog::explain::{Explanation, Instance, percent};
 
@@ -64,7 +64,7 @@ fn head(names: &[&str]) -> Vec<Cell> {
     names.iter().map(|name| Cell::new(Tone::Faint, *name)).collect()
 }
 
-/// The id, with the service if it is another one.
+/// The instance's id, with its service if that is not the requested one.
 fn name(explanation: &Explanation, instance: &Instance) -> String {
     match instance.service == explanation.service {
         true => instance.id.clone(),

@@ -17,7 +17,7 @@ const ROUTE: &str = "/v1/traffic";
 /// If the node cannot be reached.
 pub(super) async fn read(api: &Api, requests: usize) -> Result<Option<Sight<TrafficReport>>, Failure> {
     let mut seen: Option<Sight<TrafficReport>> = api.look_if_known(Target::new(ROUTE)).await?;
-    // A leader of an earlier release has the figures, but no verdict.
+    // A leader of an earlier release has the metrics, but no verdict.
     let Some(traffic) = seen.as_mut().and_then(Sight::value_mut).filter(|traffic| traffic.problems.is_none()) else {
         return Ok(seen);
     };
@@ -37,7 +37,7 @@ pub(super) async fn read(api: &Api, requests: usize) -> Result<Option<Sight<Traf
 /// Adds the success rate, and a problem for each service whose calls need attention.
 pub(super) fn judge(report: &mut Report, seen: &Sight<TrafficReport>) {
     match seen {
-        // The cluster works without these figures.
+        // The cluster works without these metrics.
         Sight::Failed(reason) => report.add(
             (Severity::Warning, Area::Calls),
             "calls",

@@ -38,7 +38,7 @@ pub(crate) struct Status {
 /// Reads and judges the state of the cluster.
 ///
 /// # Errors
-/// If no agent answers.
+/// If no agent responds.
 pub(crate) async fn examine(flags: &ClientFlags) -> Result<Report, Failure> {
     Ok(judge(&Box::pin(facts::gather(flags)).await?))
 }

@@ -1,4 +1,4 @@
-//! What a node says about its cluster. Only the public API is used, so any node can be asked.
+//! A node's view of its cluster. Only the public API is used, so any node can be asked.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
@@ -135,7 +135,7 @@ pub(super) async fn gather(flags: &ClientFlags) -> Result<Facts, Failure> {
     Ok(Facts { now, node, leader, voters, members, servers, checks, services, unhealthy, traffic, roots, certificates })
 }
 
-/// Reads what only the leader knows. Without one, a node waits for seconds before it says so.
+/// Reads what only the leader knows. Without a leader, a node waits for seconds before it says so.
 async fn of_leader<T: DeserializeOwned>(api: &Api, has_leader: bool, path: &str) -> Result<Sight<T>, Failure> {
     match has_leader {
         true => api.look(Target::new(path)).await,

@@ -1,4 +1,4 @@
-//! Decides what of the facts needs attention. Pure.
+//! Finds the problems in the gathered facts. Pure.
 
 use callboard_proto::CheckStatus;
 use callboard_proto::api::health::{HealthCheck, ServiceEntry};
@@ -33,7 +33,7 @@ pub(crate) fn judge(facts: &Facts) -> Report {
     report
 }
 
-/// The leader and the quorum, which can be told without any permission but that to see the members.
+/// Judges the leader and the quorum. This needs only the permission to list members.
 fn leader(report: &mut Report, facts: &Facts) {
     let members = facts.members.value().map(Vec::as_slice).unwrap_or_default();
     let at = |address: &str| members.iter().find(|member| member.server_address().as_deref() == Some(address));
@@ -115,7 +115,7 @@ fn members(report: &mut Report, facts: &Facts) {
     report.servers.sort_by(|a, b| a.name.cmp(&b.name));
     report.note("members", &facts.members);
     match &facts.servers {
-        // Only the leader knows this, and its absence is a problem of its own.
+        // Only the leader knows this, and a missing leader is reported separately.
         Sight::Failed(_) => {}
         seen => report.note("how far the servers are behind", seen),
     }
@@ -189,7 +189,7 @@ fn checks(report: &mut Report, facts: &Facts) {
     for check in found {
         let is_maintenance =
             check.id.as_str() == NODE_MAINTENANCE || check.id.as_str().starts_with(SERVICE_MAINTENANCE);
-        // The member itself is reported.
+        // The failed member is already reported.
         if check.id.as_str() == SERF_HEALTH && is_down(check.node.as_str()) {
             continue;
         }
@@ -256,7 +256,7 @@ mod tests {
         Sight::Seen { value: serde_json::from_value(value).unwrap(), is_filtered: false }
     }
 
-    /// Three servers, of which the statuses are given.
+    /// The facts of three servers with the given statuses.
     fn facts(statuses: [u8; 3], leader: &str) -> Facts {
         let member = |(place, status): (usize, u8)| {
             json!({"Name": format!("n{place}"), "Addr": "10.0.0.1", "Port": 1, "Status": status,

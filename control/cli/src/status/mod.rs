@@ -1,7 +1,7 @@
 //! `status`: the health of the cluster on one screen.
 //!
-//! `facts` reads them from any node, `judge` decides what needs attention, and `screen` prints it. `calls` reads and
-//! judges what SDKs and sidecars report.
+//! `facts` reads the state from any node, `judge` decides what needs attention, and `screen` prints it. `calls` reads
+//! and judges what SDKs and sidecars report.
 
 mod calls;
 mod command;

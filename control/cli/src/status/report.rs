@@ -21,13 +21,13 @@ pub(crate) struct Report {
     pub(crate) services: Services,
     /// None if the leader does not collect traffic summaries, or they cannot be read.
     pub(crate) calls: Option<Calls>,
-    /// The critical ones first.
+    /// The problems, critical ones first.
     pub(crate) problems: Vec<Problem>,
-    /// What the token may not see.
+    /// The parts of the report that the token may not read.
     pub(crate) hidden: Vec<Hidden>,
 }
 
-/// The servers whose majority decides.
+/// The voting servers.
 #[derive(Debug, Default, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct Voters {
@@ -48,7 +48,7 @@ pub(crate) struct Server {
     pub(crate) role: &'static str,
     /// How many log entries it lacks; none if it is unknown.
     pub(crate) behind: Option<u64>,
-    /// The time since it last answered the leader; empty if it is unknown.
+    /// The time since it last responded to the leader; empty if it is unknown.
     pub(crate) last_contact: String,
     pub(crate) release: String,
 }
@@ -68,7 +68,7 @@ pub(crate) struct Services {
     pub(crate) warning: usize,
     pub(crate) critical: usize,
     pub(crate) maintenance: usize,
-    /// Those that are not passing.
+    /// The services that are not passing.
     pub(crate) unhealthy: Vec<Service>,
 }
 
@@ -86,9 +86,9 @@ pub(crate) struct Service {
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct Calls {
-    /// Calls a second.
+    /// Calls per second.
     pub(crate) rate: f64,
-    /// The share of them that failed or were unanswered.
+    /// The share of calls that failed or were unanswered.
     pub(crate) error_share: f64,
 }
 
@@ -125,7 +125,7 @@ impl Report {
         self.problems.push(Problem { severity, area, subject, text, remedy });
     }
 
-    /// Notes what an answer leaves out.
+    /// Notes what a response leaves out.
     pub(super) fn note<T>(&mut self, what: &'static str, seen: &Sight<T>) {
         match seen {
             Sight::Seen { is_filtered: false, .. } => {}

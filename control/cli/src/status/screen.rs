@@ -1,10 +1,10 @@
-//! Prints the report for people.
+//! Prints the report as text.
 
 use super::report::{Calls, Report};
 use crate::problem::Severity;
 use crate::terminal::{Cell, Terminal, Tone};
 
-/// The most rows of a table, so that everything fits on a screen.
+/// The maximum number of rows of a table, so that everything fits on a screen.
 const ROWS_MAX: usize = 12;
 
 /// The report as text.
@@ -84,7 +84,7 @@ fn summary(report: &Report, terminal: &Terminal) -> String {
         (services.critical, "critical"),
         (services.maintenance, "in maintenance"),
     ]);
-    // Of what the token may not read, there may be more.
+    // A count is a lower bound if the token may not read every row.
     let seen = |what: &str, text: String| match report.hidden.iter().any(|hidden| hidden.what == what) {
         true => format!("{text}, as far as visible"),
         false => text,

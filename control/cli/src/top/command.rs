@@ -18,17 +18,17 @@ use crate::terminal::{Terminal, Tone};
 
 /// The pause between two reads.
 const PAUSE: Duration = Duration::from_secs(1);
-/// How long the agent may take.
+/// The timeout for a response.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
-/// Figures older than this are marked.
+/// Metrics older than this are marked as stale.
 const FRESH: Duration = Duration::from_secs(3);
 const KEYS: &str = "q quit   c callers   sort: r rate  e errors  l latency  n name";
 const CTRL_C: u8 = 3;
 
 /// Show the live success rate, volume and latency of calls between services
 ///
-/// The figures are those that SDKs and sidecars report every five seconds. On a terminal the screen follows them until q is
-/// pressed; otherwise they are printed once.
+/// The metrics are those that SDKs and sidecars report every five seconds. On a terminal the screen follows them until
+/// q is pressed; otherwise they are printed once.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -48,7 +48,7 @@ pub(crate) struct Top {
     /// Order of the rows
     #[arg(long, value_enum, default_value = "rate")]
     sort: Order,
-    /// Print the figures once, also on a terminal
+    /// Print the metrics once, also on a terminal
     #[arg(long)]
     once: bool,
     #[command(flatten)]
@@ -57,7 +57,7 @@ pub(crate) struct Top {
     client: ClientFlags,
 }
 
-/// Prints or follows the figures.
+/// Prints or follows the metrics.
 pub(crate) async fn run(top: Top) -> CommandResult {
     let api = top.client.api()?;
     let reading = read(&api, &top, Duration::ZERO).await?;
@@ -85,7 +85,7 @@ async fn read(api: &Api, top: &Top, after: Duration) -> Result<Reading, Failure>
     Ok(Reading { report: decode(DOING, &answer)?, filtered: answer.header(FILTERED_BY_ACLS) == Some("true") })
 }
 
-/// Draws until the user ends it. While reads fail, the last figures stay with their age.
+/// Draws until the user ends it. While reads fail, the last metrics stay with their age.
 async fn follow(api: &Api, top: &Top, mut reading: Reading, mut view: View) -> Result<(), Failure> {
     let (mut interrupt, mut terminate) = (listen(SignalKind::interrupt())?, listen(SignalKind::terminate())?);
     let mut resized = listen(SignalKind::window_change())?;

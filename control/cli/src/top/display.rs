@@ -1,4 +1,4 @@
-//! The whole terminal for one command: frames that replace each other, and single keys.
+//! A full-screen display: draws frames and reads single key presses.
 
 use std::io::{self, IsTerminal as _, Read as _};
 
@@ -31,7 +31,7 @@ impl Display {
         modes.special_codes[SpecialCodeIndex::VMIN] = 1;
         termios::tcsetattr(io::stdin(), OptionalActions::Now, &modes).map_err(failed)?;
         let (typed, keys) = mpsc::channel(16);
-        // Not a task: the runtime would wait for the next key before the process ends.
+        // A thread, not a blocking task: the runtime would wait for the next key before the process ends.
         std::thread::spawn(move || {
             io::stdin().lock().bytes().map_while(Result::ok).try_for_each(|key| typed.blocking_send(key))
         });

@@ -1,4 +1,4 @@
-//! The figures of `top` as text.
+//! The metrics of `top` as text.
 
 use callboard_node::traffic::{Figures, TrafficReport, cause_words};
 use clap::ValueEnum;
@@ -27,19 +27,19 @@ pub(super) enum Order {
     Name,
 }
 
-/// An answer of the agent.
+/// A response of the agent.
 pub(super) struct Reading {
     pub(super) report: TrafficReport,
     /// Whether the token may not read everything.
     pub(super) filtered: bool,
 }
 
-/// What is shown.
+/// The display options.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct View {
     pub(super) order: Order,
     pub(super) by_caller: bool,
-    /// The most lines.
+    /// The maximum number of lines.
     pub(super) lines: usize,
 }
 

@@ -8,7 +8,7 @@ use crate::folder::{File, Folder};
 use crate::machine::Machine;
 use crate::types::{Meta, Types};
 
-/// What the engine passes around: a checkpoint and what it covers.
+/// The engine's snapshot type: a checkpoint and its metadata.
 pub(crate) type Snapshot = openraft::alias::SnapshotOf<Types, Checkpoint>;
 
 /// A handle to one checkpoint. The file stays readable through it even after it was removed.
@@ -43,7 +43,7 @@ impl Checkpoint {
         }
     }
 
-    /// The folder that it is in, unless it is in memory.
+    /// The checkpoint's directory; `None` if it is in memory.
     pub(crate) fn folder(&self) -> Option<Arc<dyn Folder>> {
         match &self.source {
             Source::File { folder, .. } => Some(Arc::clone(folder)),

@@ -1,7 +1,7 @@
 //! Checkpoint files that are not complete yet: being written by this node, or received from the leader.
 //!
-//! A file is written under a temporary name, synced, renamed, and the folder synced: a final name always means a whole
-//! file.
+//! A file is written under a temporary name, synced, renamed, and the directory synced: a final name always means a
+//! whole file.
 
 use std::io::{self, Write};
 use std::sync::Arc;
@@ -44,7 +44,7 @@ impl Incoming {
         }
     }
 
-    /// The folder that it is written to, unless it stays in memory.
+    /// The directory being written to; `None` for a checkpoint in memory.
     pub(crate) fn folder(&self) -> Option<Arc<dyn Folder>> {
         match &self.to {
             Destination::File(unfinished) => Some(Arc::clone(&unfinished.folder)),

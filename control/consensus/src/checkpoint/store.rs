@@ -1,4 +1,4 @@
-//! The checkpoints of one node, in a folder, or in memory for a node without one.
+//! The checkpoints of one node, in a directory, or in memory for a node without one.
 //!
 //! Two are kept, so that a damaged newest one is no loss: the log is purged only up to the older one (`maintenance`
 //! asks [`CheckpointStore::purge_upto`]), so the older one and the log still rebuild the state.
@@ -22,7 +22,8 @@ use crate::types::{LogId, Meta};
 
 /// How many checkpoints are kept.
 const KEEP: usize = 2;
-/// The longest checkpoint that is received into memory. One received into a folder is limited by the disk only.
+/// The maximum size of a checkpoint that is received into memory. One received into a directory is limited by the disk
+/// only.
 const MEMORY_MAX: u64 = 4 << 30;
 
 /// One kept checkpoint.
@@ -49,11 +50,11 @@ impl CheckpointStore {
         Self { folder: None, kept: Mutex::default(), serial: AtomicU64::new(0), closed: Mutex::new(false) }
     }
 
-    /// Finds the newest readable checkpoint in a folder, restores the machine from it, and returns what it covers.
+    /// Finds the newest readable checkpoint in a directory, restores the machine from it, and returns what it covers.
     /// `purged` is the last entry removed from the log: a checkpoint older than that is useless.
     ///
     /// # Errors
-    /// When no checkpoint covers the purged entries, when one is refused, or when the folder cannot be read.
+    /// When no checkpoint covers the purged entries, when one is refused, or when the directory cannot be read.
     pub(crate) fn open(
         folder: Arc<dyn Folder>,
         purged: Option<&LogId>,
@@ -118,7 +119,7 @@ impl CheckpointStore {
         kept.last()?.meta.last_log_id.index()
     }
 
-    /// The folder of the checkpoints, unless they are in memory.
+    /// The directory of the checkpoints, unless they are in memory.
     pub(crate) fn folder(&self) -> Option<Arc<dyn Folder>> {
         self.folder.clone()
     }

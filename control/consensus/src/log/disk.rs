@@ -32,8 +32,8 @@ pub(super) type Done = oneshot::Sender<io::Result<()>>;
 
 /// A command for the thread.
 pub(super) enum Write {
-    /// Entries, and the committed position. That never causes a sync of its own: if it is too old after a crash, a leader
-    /// confirms the rest.
+    /// Entries, and the committed position. The position never causes a sync of its own: if it is too old after a
+    /// crash, a leader confirms the rest.
     Append(Vec<Entry>, Option<LogId>, IOFlushed<Types>),
     Vote(Vote, Done),
     /// Removes the entries after this one.
@@ -58,7 +58,7 @@ pub(super) struct Disk {
     writing: WritingSince,
 }
 
-/// When the present write began; `None` between writes.
+/// When the current write began; `None` between writes.
 type WritingSince = Arc<Mutex<Option<Instant>>>;
 
 impl Disk {
@@ -75,7 +75,7 @@ impl Disk {
         Ok(Self { folder, salt, index, queue, writing })
     }
 
-    /// How long the present write has been running; zero between writes.
+    /// How long the current write has been running; zero between writes.
     pub(super) fn write_time(&self) -> Duration {
         self.writing.lock().map_or(Duration::ZERO, |since| since.elapsed())
     }
@@ -92,7 +92,7 @@ impl Disk {
         durable.await.map_err(|_| closed())?
     }
 
-    /// Returns a view of durable entries, or of the first of them that take about `bytes_max`, to be read later.
+    /// Returns a view of durable entries, limited to about `bytes_max`, to be read later.
     pub(super) fn view(&self, entries: Range<u64>, bytes_max: u64) -> View {
         self.index.lock().view(entries, bytes_max)
     }
@@ -138,7 +138,7 @@ impl Writer {
         }
     }
 
-    /// A receiver of a result that is gone has stopped waiting.
+    /// Executes a command. A closed result channel only means that the caller stopped waiting.
     fn execute(&mut self, write: Write) -> ControlFlow<()> {
         match write {
             Write::Append(entries, committed, done) => self.append(entries, committed, done),

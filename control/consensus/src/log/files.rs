@@ -21,7 +21,7 @@ use crate::types::{Entry, LogId, Vote};
 const AHEAD: u64 = 256 << 10;
 /// Zeros are written in small pieces, because the system caches a large write as one unit and visits all of it at a sync.
 static ZEROS: [u8; 16 << 10] = [0; 16 << 10];
-/// The most memory that is kept for encoding between two records.
+/// The maximum capacity that the encoding buffer keeps between records.
 const BUFFER_MAX: usize = 256 << 10;
 
 /// The open log.
@@ -39,7 +39,7 @@ pub(crate) struct Files {
     segment_bytes: u64,
     mark: EndMark,
     buffer: Vec<u8>,
-    /// Purged segments, oldest first, with the value that their readers share.
+    /// Purged segments, oldest first, each with the reference count of its readers.
     garbage: VecDeque<(Range<u64>, Arc<()>)>,
 }
 
@@ -64,7 +64,7 @@ impl Files {
         let name = segment_name(end.segment);
         let active = find(&*folder, &name)?.map_or_else(|| folder.create(&name), Ok)?;
         active.truncate(end.offset)?;
-        // The last record may be that of a process that was killed before its sync.
+        // The process may have been killed before it synced the last record.
         active.sync()?;
         let mut mark = EndMark::open(&*folder, manifest.salt)?;
         mark.set(end)?;
@@ -119,12 +119,12 @@ impl Files {
         })
     }
 
-    /// Notes that the log lacks nothing any more.
+    /// Records that the repair is complete.
     pub(super) fn repaired(&mut self, has_peers: bool) -> io::Result<()> {
         self.update(|manifest| (manifest.repair, manifest.has_peers) = (Repair::None, Some(has_peers)))
     }
 
-    /// Removes the entries up to and including one. [`Self::delete_garbage`] frees their space.
+    /// Removes the entries up to and including the given entry. [`Self::delete_garbage`] frees their space.
     pub(super) fn purge(&mut self, upto: LogId) -> io::Result<()> {
         let (readers, start) = {
             let mut index = self.index.lock();

@@ -38,7 +38,7 @@ const STEP_BYTES: usize = 256 << 10;
 /// The page cache of redb.
 const CACHE_BYTES: usize = 1 << 20;
 
-/// What has the file name of the database.
+/// The kind of file found under the database's name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Occupant {
     None,
@@ -73,7 +73,7 @@ pub(super) fn migrate(folder: &Arc<dyn Folder>, segment_bytes: u64) -> io::Resul
     if Manifest::read(&**folder)?.is_some_and(|other| other.node_id != manifest.node_id) {
         return Err(invalid("it belongs to another node than the files log-*; remove the one or the others"));
     }
-    // What an interrupted conversion left is outdated: release 0.3.0 may have run since.
+    // Segments from an interrupted conversion are outdated: release 0.3.0 may have run since.
     delete_segments(&**folder)?;
     let mut last = manifest.purged;
     let mut files = Files::create(Arc::clone(folder), manifest, segment_bytes)?;

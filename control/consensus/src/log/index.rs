@@ -11,19 +11,19 @@ use super::record::{self, Position, Record, segment_name};
 use crate::folder::{Cursor, Folder};
 use crate::types::Entry;
 
-/// The length from which a run takes no further records.
+/// The length at which a run is closed and a new one begins.
 const RUN_BYTES: u64 = 64 << 10;
 
 /// Adjacent records of one segment with consecutive entries.
 #[derive(Debug, Clone)]
 struct Run {
-    /// Those of its entries that were not truncated.
+    /// The run's entries that were not truncated.
     entries: Range<u64>,
     start: Position,
     bytes: u64,
 }
 
-/// Where the durable entries are.
+/// The locations of the durable entries.
 #[derive(Debug, Default)]
 pub(super) struct Index {
     runs: VecDeque<Run>,
@@ -72,7 +72,7 @@ impl Index {
         self.runs.front().map(|run| (run.entries.start, run.start))
     }
 
-    /// A view of some entries, or of the first of them that take about `bytes_max`.
+    /// A view of a range of entries, limited to about `bytes_max`.
     pub(super) fn view(&self, mut entries: Range<u64>, bytes_max: u64) -> View {
         let from = self.runs.partition_point(|run| run.entries.end <= entries.start);
         let (mut runs, mut bytes) = (Vec::new(), 0);

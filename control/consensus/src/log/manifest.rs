@@ -1,4 +1,4 @@
-//! What the log knows besides its entries.
+//! The log's metadata: identity, vote, purged position and segments.
 //!
 //! Other nodes can send lost entries again, but not this node's identity or vote. The manifest is therefore kept twice.
 //! The copies are written one after the other, so one of them is whole at any time.
@@ -18,7 +18,7 @@ use crate::types::{LogId, Vote};
 pub(super) const COPIES: [&str; 2] = ["log-a.meta", "log-b.meta"];
 /// The file of the [`EndMark`].
 const END: &str = "log-end.meta";
-/// The format of the data folder, which is the first field of the manifest in every release.
+/// The format of the data directory, which is the first field of the manifest in every release.
 const FORMAT: u32 = 2;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -31,12 +31,12 @@ pub(super) struct Manifest {
     pub(super) salt: u64,
     pub(super) vote: Option<Vote>,
     pub(super) purged: Option<LogId>,
-    /// Whether there are other voters; `None` if only the checkpoint tells.
+    /// Whether there are other voters; `None` if only the checkpoint records that.
     pub(super) has_peers: Option<bool>,
     pub(super) repair: Repair,
     /// Where the first record begins.
     pub(super) start: Position,
-    /// Where the records end in each full segment, from that of `start` on. The next segment is the active one.
+    /// The end offset of each full segment, beginning with the segment of `start`. The next segment is the active one.
     pub(super) sealed: Vec<u64>,
 }
 
@@ -128,8 +128,8 @@ impl Manifest {
 /// A position up to which records are durable. It tells a damaged or missing end of the log from a write that a crash
 /// interrupted.
 ///
-/// It is written after every sync of a segment and before the acknowledgement, but not synced itself: it is exact after
-/// the end of a process, and may be too low after a power failure.
+/// The mark is written after every sync of a segment and before the acknowledgement, but not synced itself: it is exact
+/// after the end of a process, and may be too low after a power failure.
 pub(super) struct EndMark {
     file: Arc<dyn File>,
     salt: u64,

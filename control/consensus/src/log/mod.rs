@@ -1,7 +1,7 @@
 //! The log: entries, vote, committed position and purged position.
 //!
 //! The newest entries are in memory (`cache`), all of them in append-only files (`disk`); `store` combines both for the
-//! consensus engine. Without a data folder there is no `disk` and every entry stays in memory.
+//! consensus engine. Without a data directory there is no `disk` and every entry stays in memory.
 //!
 //! | File | Content | Module |
 //! | --- | --- | --- |

@@ -1,4 +1,4 @@
-//! Opens the log of a folder: creates or migrates it, and decides what to do about damage.
+//! Opens the log of a directory: creates or migrates it, and decides what to do about damage.
 //!
 //! | Damage | Consequence |
 //! | --- | --- |
@@ -22,7 +22,7 @@ use crate::error::Error;
 use crate::folder::{Cursor, Folder, find};
 use crate::types::{LogId, Meta};
 
-/// The ending of the copies of what the last repair removed.
+/// The file suffix of the copies of the segments that the last repair removed.
 const DAMAGED: &str = ".damaged";
 
 /// Whether entries may be removed that no other node can send again.
@@ -114,7 +114,8 @@ impl Inspected {
         self.manifest.repair != Repair::None || self.manifest.has_peers.unwrap_or_else(in_checkpoint)
     }
 
-    /// Lets the log begin after the last damage behind which records continue a checkpoint. Returns whether there is one.
+    /// Skips damage that the checkpoint covers, if intact records continue the checkpoint. Returns whether it skipped
+    /// any.
     fn skip_damage(&mut self, checkpoint: Option<LogId>) -> io::Result<bool> {
         let (mut manifest, mut rest, mut skipped) = (self.manifest.clone(), self.scan.rest, false);
         manifest.purged = checkpoint;
@@ -132,7 +133,7 @@ impl Inspected {
         Ok(skipped)
     }
 
-    /// Lets the log end before the damage, and keeps the files from there on under other names.
+    /// Truncates the log before the damage, and keeps the files from there on under other names.
     fn remove_damage(&mut self, repair: Repair) -> io::Result<()> {
         let (folder, Position { segment, .. }) = (&*self.folder, self.scan.end);
         for name in folder.list()?.iter().filter(|name| is_log_file(name) && name.ends_with(DAMAGED)) {

@@ -26,7 +26,7 @@ const HEAD: usize = 16;
 pub(super) enum Record {
     /// Consecutive entries, and the last entry that was known to be committed before them.
     Append { committed: Option<LogId>, entries: Vec<Entry> },
-    /// Removes the entries after one.
+    /// Removes the entries after the given entry.
     TruncateAfter(Option<LogId>),
 }
 

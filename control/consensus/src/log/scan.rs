@@ -1,7 +1,7 @@
 //! Reads and verifies all records at a start. Changes nothing.
 //!
-//! Bytes that are no record end the log. They are damage if the record there is known to have been durable: the manifest
-//! or the end mark says so, or an intact record follows. Otherwise they are a write that a crash interrupted.
+//! Bytes that do not form a record end the log. They are damage if the record there is known to have been durable: the
+//! manifest or the end mark says so, or an intact record follows. Otherwise they are a write that a crash interrupted.
 
 use std::io::{self, BufReader, Read as _};
 
@@ -19,7 +19,7 @@ pub(super) struct Scan {
     pub(super) index: Index,
     pub(super) last: Option<LogId>,
     pub(super) committed: Option<LogId>,
-    /// Where they end.
+    /// The end of the intact records.
     pub(super) end: Position,
     pub(super) rest: Rest,
 }
@@ -63,7 +63,7 @@ impl Scan {
         })
     }
 
-    /// Reads on in the present segment, and returns what that file alone says about its rest.
+    /// Reads the remaining records of the current segment, and classifies the bytes after them by that file alone.
     fn segment(&mut self, folder: &dyn Folder, salt: u64) -> io::Result<Rest> {
         let Some(file) = find(folder, &segment_name(self.end.segment))? else {
             return Ok(Rest::Damaged { resume: None });

@@ -1,7 +1,7 @@
 //! The log as the consensus engine sees it.
 //!
-//! An appended entry is readable when `append` returns, and reported durable by `disk` after its fsync. A vote
-//! is durable before it is answered. `maintenance` decides when to purge, `disk` writes.
+//! An appended entry is readable when `append` returns, and reported durable by `disk` after its fsync. A vote is
+//! durable before it is acknowledged. `maintenance` decides when to purge, `disk` writes.
 
 use std::fmt::Debug;
 use std::io;
@@ -53,7 +53,7 @@ impl LogStore {
         self.cache.lock().vote
     }
 
-    /// Stores, after all entries appended so far, that the log lacks nothing.
+    /// Records, after all entries appended so far, that the repair is complete.
     pub(crate) async fn repaired(&self, has_peers: bool) -> io::Result<()> {
         let Some(disk) = &self.disk else { return Ok(()) };
         disk.complete(|done| Write::Repaired { has_peers, done }).await
@@ -79,12 +79,12 @@ impl LogStore {
         if self.disk.is_some() { self.cache.lock().last_durable() } else { 0 }
     }
 
-    /// How long the present write to the file has been running; zero between writes and without a disk.
+    /// How long the current write to the file has been running; zero between writes and without a disk.
     pub(crate) fn write_time(&self) -> Duration {
         self.disk.as_ref().map_or(Duration::ZERO, |disk| disk.write_time())
     }
 
-    /// Writes what is queued. Writes after that are errors.
+    /// Flushes the queue. Later writes are errors.
     pub(crate) async fn close(&self) {
         if let Some(disk) = &self.disk {
             // The thread has logged an error, or has ended before.
@@ -92,7 +92,7 @@ impl LogStore {
         }
     }
 
-    /// Reads the first entries of a range that the log holds, as many as are worth one access to the disk.
+    /// Reads the first entries of a range that the log holds, as many as fit in one disk read.
     pub(crate) async fn read_some(&self, range: Range<u64>) -> io::Result<Vec<Entry>> {
         self.read(range, READ_BYTES_MAX as u64).await
     }
@@ -143,7 +143,8 @@ impl RaftLogReader<Types> for LogStore {
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, io::Error> {
         let mut entries = self.read_some(start..end.min(start.saturating_add(READ_ENTRIES_MAX))).await?;
         if entries.first().is_some_and(|first| first.log_id.index != start) {
-            // The engine would send them as if they began at `start`. See `network` for what ends its attempts.
+            // The engine would send the remaining entries as if they began at `start`. See `network` for what ends its
+            // attempts.
             return Ok(Vec::new());
         }
         let mut bytes = 0;

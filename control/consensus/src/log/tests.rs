@@ -19,8 +19,8 @@ use crate::machine::Nothing;
 use crate::types::{Entry, Meta, Types, Vote};
 use crate::{Error, Options, Raft, Role};
 
-/// A folder or a file whose changes fail after a number of steps; the write that fails first is done by half. Its syncs
-/// only count as steps, as for a process that is killed.
+/// A directory or a file whose changes fail after a number of steps; the write that fails first writes half of its
+/// bytes. Its syncs only count as steps, as for a process that is killed.
 #[derive(Debug)]
 struct Failing<T>(T, Arc<AtomicI64>);
 
@@ -90,12 +90,12 @@ fn open(dir: &TempDir) -> Result<Files, Error> {
     open_with(failing(dir, i64::MAX), None)
 }
 
-/// Appends an entry with which the one before is committed.
+/// Appends an entry and marks the previous one as committed.
 fn append(files: &mut Files, index: u64) -> io::Result<()> {
     files.append(vec![blank_ent::<Types>(1, 1, index)], index.checked_sub(1).map(|index| log_id::<Types>(1, 1, index)))
 }
 
-/// The folder of node 1 with eight entries in three segments, after a kill.
+/// The directory of node 1 with eight entries in three segments, after a kill.
 fn filled(leader: u64) -> TempDir {
     let dir = tempfile::tempdir().unwrap();
     let mut files = open(&dir).unwrap();
@@ -237,7 +237,7 @@ fn a_repair_can_be_interrupted_at_every_step() {
     });
 }
 
-/// A folder that release 0.3.0 left when it was killed: see `tests/data/README.md`.
+/// A directory that release 0.3.0 left when it was killed: see `tests/data/README.md`.
 fn released() -> TempDir {
     let dir = tempfile::tempdir().unwrap();
     let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/folder-1.tar.gz");

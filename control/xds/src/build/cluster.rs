@@ -13,9 +13,9 @@ use crate::message::{
     TypedExtension, WrrLocality,
 };
 
-/// The failures in a row after which Envoy ejects an instance, when the entry does not say.
+/// The default number of consecutive failures after which Envoy ejects an instance.
 const FAILURES: u32 = 5;
-/// The most instances that Envoy ejects, in percent, when the entry does not say. Its own 10 % are none of nine instances.
+/// The default maximum share of instances that Envoy ejects, in percent. Envoy's own 10 % would eject none of nine.
 const EJECTED_SHARE: u32 = 50;
 /// gRPC clients eject by the share of failures in an interval, in percent.
 const FAILURE_SHARE: u32 = 50;
@@ -107,7 +107,7 @@ fn with_policy(cluster: Cluster, settings: Option<&LoadBalancer>, client: Client
         maximum_ring_size: given(ring.maximum_ring_size),
     });
     let least = settings.least_request_config.as_ref().map(|least| LeastRequest {
-        // gRPC and Envoy refuse fewer than two.
+        // gRPC and Envoy refuse fewer than two choices.
         choice_count: Some(least.choice_count.max(2)).filter(|_| least.choice_count > 0),
     });
     match (settings.policy.as_str(), client) {

@@ -1,7 +1,8 @@
 //! Endpoints: the instances of a target and of its failover targets, in priorities by zone.
 //!
-//! The own zone comes first. gRPC clients leave a priority only when all of its instances fail, so a small own zone would
-//! get all calls: below 1/1.4 of the mean zone, the others share its priority and take over a part in proportion.
+//! The caller's zone comes first. gRPC clients leave a priority only when all of its instances fail, so a small local
+//! zone would get all calls: below 1/1.4 of the mean zone's size, the other zones share its priority and take over a
+//! part in proportion.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -41,16 +42,16 @@ pub(super) fn assignment(input: &Input<'_>, end: &End<'_>) -> ClusterLoadAssignm
     ClusterLoadAssignment { cluster_name: input.cluster_name(&end.resolver.target), endpoints: localities.collect() }
 }
 
-/// The instances of targets, without those whose address came before: gRPC clients refuse an assignment that has an address
-/// twice. Subsets overlap, and an address can be registered under two IDs.
+/// The instances of targets, without duplicate addresses: gRPC clients refuse an assignment that has an address twice.
+/// Subsets overlap, and an address can be registered under two IDs.
 fn distinct<'a>(targets: impl Iterator<Item = &'a [Backend]>) -> Vec<Vec<Backend>> {
     let mut seen = HashSet::new();
     let mut is_new = |backend: &&Backend| seen.insert((backend.address, backend.port));
     targets.map(|backends| backends.iter().filter(&mut is_new).cloned().collect()).collect()
 }
 
-/// The localities of one target, by priority. None is empty. No two have the same name, also in different priorities, because
-/// gRPC in Java knows one of them only; so failover targets are regions.
+/// The localities of one target, by priority. None is empty. No two have the same name, also in different priorities,
+/// because gRPC in Java keeps only one of them; failover targets therefore get distinct regions.
 fn levels(backends: &[Backend], region: &str, zone: &str, grouping: Grouping) -> Vec<Vec<LocalityLbEndpoints>> {
     let is_own = |backend: &&Backend| !zone.is_empty() && &*backend.zone == zone;
     let (own, others): (Vec<&Backend>, Vec<&Backend>) = backends.iter().partition(is_own);
@@ -64,7 +65,7 @@ fn levels(backends: &[Backend], region: &str, zone: &str, grouping: Grouping) ->
     levels.into_iter().filter(|level| !level.is_empty()).collect()
 }
 
-/// The share of the calls that the own zone can take.
+/// The share of the calls that the caller's zone can take.
 fn own_share(own: &[&Backend], others: &[&Backend]) -> f64 {
     let weight = |backends: &[&Backend]| backends.iter().map(|backend| f64::from(backend.weight)).sum::<f64>();
     let zones = others.iter().map(|backend| &*backend.zone).collect::<std::collections::BTreeSet<_>>().len() + 1;
@@ -149,7 +150,7 @@ mod tests {
 
     #[test]
     fn a_small_own_zone_shares_its_calls() {
-        // The mean zone has 5, of which the own one can take 1.4 times its 1.
+        // The mean zone has 5 instances; the caller's zone has 1, and can take the load of 1.4.
         let zones = [("a", 1), ("b", 9)];
         let expected = [[("a".to_owned(), 280_000, 1), ("b".to_owned(), 720_000, 1)]];
         assert_eq!(shown(&zones, "a", Grouping::ByWeight), expected);

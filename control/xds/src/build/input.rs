@@ -1,4 +1,4 @@
-//! What resources are built from, and an encoded resource.
+//! The input from which resources are built, and an encoded resource.
 
 use std::collections::BTreeMap;
 use std::hash::Hasher as _;
@@ -20,7 +20,7 @@ pub(crate) struct Backend {
     pub(crate) zone: Text,
 }
 
-/// What a client can do with its resources.
+/// The kind of xDS client, which determines the features that it supports.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum ClientKind {
     /// A gRPC library.

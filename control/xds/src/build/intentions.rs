@@ -1,7 +1,7 @@
 //! The callers that a proxy accepts: intentions as the rules of Envoy's RBAC filters.
 //!
-//! A filter has one action. It lists the calls for which intentions decide otherwise than the default: those to allow where
-//! the default is to deny, and the reverse. An intention decides only where no earlier one does, so its policy excludes the
+//! A filter has one action. It lists the calls for which intentions differ from the default: those to allow where the
+//! default is to deny, and the reverse. An intention decides only where no earlier one does, so its policy excludes the
 //! callers and the requests of those before it.
 
 use std::collections::BTreeMap;
@@ -42,7 +42,7 @@ pub(super) fn rules(intentions: &[Intention<'_>], default: Action, id: &dyn Fn(&
     RbacRules { action, policies }
 }
 
-/// A caller. `*` is any but those that earlier intentions name.
+/// Matches a caller. `*` matches every caller that no earlier intention names.
 fn caller(source: &str, decided: &[&str], id: &dyn Fn(&str) -> String) -> RbacPrincipal {
     let named = |name: Option<&str>| {
         let name = name.map(|name| StringMatcher { exact: Some(id(name)), ignore_case: true, ..Default::default() });
@@ -57,7 +57,7 @@ fn caller(source: &str, decided: &[&str], id: &dyn Fn(&str) -> String) -> RbacPr
     RbacPrincipal { and_ids: Some(PrincipalSet { ids }), ..RbacPrincipal::default() }
 }
 
-/// The requests for which permissions decide otherwise than the default. The first match applies.
+/// The requests for which permissions differ from the default. The first match applies.
 fn by_request(permissions: &[Permission], default: Action) -> Vec<RbacPermission> {
     let mut earlier: Vec<RbacPermission> = Vec::new();
     let mut found = Vec::new();

@@ -1,5 +1,5 @@
-//! Builds the resources of one called service from its compiled discovery chain and its instances. Pure: the same input has
-//! the same bytes.
+//! Builds the resources of one called service from its compiled discovery chain and its instances. Pure: the same input
+//! gives the same bytes.
 //!
 //! | Resource | Name | Contents |
 //! | --- | --- | --- |

@@ -17,10 +17,10 @@ use crate::message::{
 
 /// The cluster of the application behind the proxy.
 const LOCAL: &str = "local_app";
-/// The name of Envoy's TLS.
+/// The name of Envoy's TLS transport socket.
 const TLS: &str = "envoy.transport_sockets.tls";
 
-/// The certificates of the proxied service, and what its SPIFFE ids consist of.
+/// The certificates of the proxied service, and the parts of its SPIFFE ids.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Certificates<'a> {
     /// The certificate of the service and its issuers, PEM.
@@ -62,7 +62,7 @@ fn tls(context: &impl Typed) -> TransportSocket {
     TransportSocket { name: TLS.to_owned(), typed_config: Some(context.to_any()) }
 }
 
-/// A cluster whose instances are called with mesh TLS, and have to be one of `peers`.
+/// A cluster whose instances are called with mutual TLS, and have to be one of `peers`.
 pub(crate) fn with_tls(
     cluster: Cluster,
     certificates: Certificates<'_>,
@@ -123,7 +123,7 @@ pub(crate) struct Inbound<'a> {
     pub(crate) certificates: Certificates<'a>,
     /// The intentions for the service, by precedence.
     pub(crate) intentions: &'a [Intention<'a>],
-    /// What applies without an intention.
+    /// The action if no intention matches.
     pub(crate) default: Action,
     /// The SPIFFE id of a service.
     pub(crate) id: &'a dyn Fn(&str) -> String,

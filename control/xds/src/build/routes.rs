@@ -73,7 +73,7 @@ fn matches(http: &HttpMatch, client: ClientKind) -> RouteMatch {
     }
 }
 
-/// A condition on a header. As in Envoy, a missing header fulfils none but the inverted `Present`.
+/// A condition on a header. As in Envoy, a missing header matches only the inverted `Present`.
 pub(super) fn header(given: &HeaderMatch) -> HeaderMatcher {
     let some = |text: &String| Some(text.clone()).filter(|text| !text.is_empty());
     let text = StringMatcher {
@@ -124,7 +124,7 @@ fn action(input: &Input<'_>, node: &str) -> RouteAction {
     RouteAction { weighted_clusters: Some(WeightedCluster { clusters }), ..first }
 }
 
-/// A part of the calls. Weights are percentages with two decimals.
+/// One weighted share of the calls. Weights are percentages with two decimals.
 fn weighted(input: &Input<'_>, split: &SplitNode, resolver: &ResolverNode) -> Option<ClusterWeight> {
     let weight = (split.weight * 100.0).round() as u32;
     let mut part =
@@ -138,7 +138,7 @@ fn weighted(input: &Input<'_>, split: &SplitNode, resolver: &ResolverNode) -> Op
     (weight > 0).then_some(part)
 }
 
-/// What a resolver says about requests.
+/// Applies a resolver's settings for requests.
 fn common(input: &Input<'_>, resolver: &ResolverNode, policy: Option<&LoadBalancer>) -> RouteAction {
     let sources = policy.map(|policy| policy.hash_policies.as_slice()).unwrap_or_default();
     let sources = sources.iter().filter(|source| input.client == ClientKind::Envoy || source.field == "header");
@@ -161,7 +161,7 @@ fn limit(client: ClientKind, timeout: Option<Span>, action: &mut RouteAction) {
     }
 }
 
-/// Applies what a route says about its requests.
+/// Applies a route's settings for requests.
 fn follow(client: ClientKind, to: &RouteDestination, action: &mut RouteAction) {
     if let Some(timeout) = time(to.request_timeout) {
         limit(client, Some(timeout.into()), action);
@@ -189,7 +189,7 @@ fn retries(client: ClientKind, to: &RouteDestination) -> Option<RetryPolicy> {
             codes = to.retry_on_status_codes.iter().map(|code| u32::from(*code)).collect();
         }
     } else if to.retry_on_connect_failure && !conditions.contains(&"unavailable") {
-        // A failed connection is this status.
+        // gRPC reports a failed connection with this status.
         conditions.push("unavailable");
     }
     (!conditions.is_empty()).then(|| RetryPolicy {
@@ -206,7 +206,7 @@ fn hash_policy(source: &HashSource) -> HashPolicy {
         "header" => policy.header = Some(HashHeader { header_name: name }),
         "cookie" => {
             let settings = source.cookie_config.clone().unwrap_or_default();
-            // A cookie without a lifetime ends with the session.
+            // A cookie without a lifetime expires with the session.
             let ttl = if settings.session { Some(Span::default()) } else { time(settings.ttl).map(Into::into) };
             policy.cookie = Some(HashCookie { name, ttl, path: settings.path });
         }

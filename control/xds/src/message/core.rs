@@ -1,4 +1,4 @@
-//! `envoy.config.core.v3` and `envoy.type`: what the other messages have in common.
+//! `envoy.config.core.v3` and `envoy.type`: types shared by the other messages.
 
 use std::time::Duration;
 
@@ -72,14 +72,14 @@ pub(crate) struct ConfigSource {
 }
 
 impl ConfigSource {
-    /// The stream on which the resource with this field arrives.
+    /// A config source that refers to the current aggregated stream.
     pub(crate) fn same_stream() -> ConfigSource {
         const VERSION_3: i32 = 2;
         ConfigSource { ads: Some(()), resource_api_version: VERSION_3 }
     }
 }
 
-/// A named part with a configuration of its own type.
+/// A named extension with a typed configuration.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct TypedExtension {
     #[prost(string, tag = "1")]

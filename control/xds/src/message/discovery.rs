@@ -78,14 +78,14 @@ pub(crate) struct Node {
     pub(crate) user_agent_name: String,
 }
 
-/// `google.protobuf.Struct`, as far as its values are texts.
+/// `google.protobuf.Struct`, with string values only.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Metadata {
     #[prost(map = "string, message", tag = "1")]
     pub(crate) fields: HashMap<String, MetadataValue>,
 }
 
-/// `google.protobuf.Value`, as far as it is a text.
+/// `google.protobuf.Value`, with only its string variant.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct MetadataValue {
     #[prost(string, optional, tag = "3")]

@@ -20,7 +20,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(2);
 /// The polling interval for the sidecar's metrics.
 const ASK_EVERY: Duration = Duration::from_millis(10);
 
-/// What one kind of caller did with the killed instance. Times count from its end.
+/// How one kind of caller treated the killed instance. Times are relative to the kill.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Afterlife {
     /// The calls sent to it; known for the SDK only.

@@ -29,7 +29,7 @@ pub(crate) struct Fault {
     pub(crate) id: &'static str,
     pub(crate) behavior: Behavior,
     begun: (Instant, Arrivals),
-    /// The start of the present comparison.
+    /// The start of the current comparison.
     window: Arrivals,
     /// When the instance recovered, how long the fault lasted, and the calls in that time.
     pub(crate) ended: Option<(Instant, Duration, Arrivals)>,
@@ -54,7 +54,7 @@ impl Fault {
         self.left && self.ended.is_some() && self.returned.is_none()
     }
 
-    /// Takes new counts. Returns what the traffic has done, if that is news.
+    /// Records new counts. Returns the change in the traffic, if there is one.
     pub(crate) fn observe(&mut self, calls: Arrivals, now: Instant) -> Option<String> {
         let Arrivals { faulty, healthy } = calls.since(self.window);
         if healthy.iter().any(|calls| *calls < WINDOW) {

@@ -30,7 +30,7 @@ const CALL_LIMIT: Duration = Duration::from_secs(10);
 
 /// The time limit of one try.
 const TRY_LIMIT: Duration = Duration::from_millis(500);
-/// The tries of a call: enough for every broken instance, and for a machine that stalls.
+/// The tries of a call: enough forevery broken instance, and for a machine that stalls.
 const TRIES: usize = 8;
 /// The status after which a call is repeated.
 const REPEATED: u16 = 500;
@@ -41,7 +41,7 @@ pub(crate) fn sidecar_configuration() -> serde_json::Value {
     serde_json::json!({"calls": {"attempts": TRIES, "retry_statuses": [REPEATED], "try_timeout": try_timeout}})
 }
 
-/// Starts the callers. After `stop`, each finishes its present call.
+/// Starts the callers. After `stop`, each finishes its current call.
 pub(crate) fn start(
     open: &Open,
     callers: u32,
@@ -95,7 +95,7 @@ enum Caller {
 }
 
 impl Caller {
-    /// Makes a call and returns the id of the instance that answered.
+    /// Makes a call and returns the id of the instance that responded.
     async fn call(&mut self) -> Result<String, Error> {
         match self {
             Caller::Sdk(service) => {

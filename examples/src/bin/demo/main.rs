@@ -1,5 +1,5 @@
-//! The demo (`cargo demo`): a control node, five instances and a sidecar under constant load. One instance is killed, one
-//! answers 500, one hangs, another one joins, and failed calls are counted.
+//! The demo (`cargo demo`): a control node, five instances and a sidecar under constant load. One instance is killed,
+//! one returns 500, one hangs, another one joins, and failed calls are counted.
 //!
 //! This file parses the command line; `play` defines the sequence of events, `stage` manages the processes, `load`
 //! makes the calls, `tally` counts them, `meter` counts their attempts at the instances, `dead` observes the killed
@@ -28,19 +28,19 @@ use crate::stage::Stage;
 /// An error that ends the demo.
 type Error = Box<dyn std::error::Error + Send + Sync>;
 
-/// Runs a control node, five instances of a service and a sidecar, and calls the service through the SDK and through
-/// the sidecar. One instance is killed, one answers 500 for a while, one hangs for a while, and another one joins.
-/// Exits with 0 if no call failed after its retries.
+/// Run a control node, five instances of a service and a sidecar, and call the service through the SDK and through the
+/// sidecar. One instance is killed, one returns 500 for a while, one hangs for a while, and another one joins. Exits
+/// with 0 if no call failed after its retries.
 #[derive(Debug, Parser)]
 #[command(name = "demo")]
 struct Flags {
-    /// How long to make calls, such as 30s, and up to 30s more until traffic has returned; until Ctrl-C if not set
+    /// How long to make calls, for example 30s, plus up to 30s for traffic to return [default: until Ctrl-C]
     #[arg(long = "for", value_name = "TIME", value_parser = time)]
     run_for: Option<Duration>,
-    /// The number of callers for the SDK and for the sidecar each
+    /// Number of SDK callers, and of sidecar callers
     #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u32).range(1..=256))]
     callers: u32,
-    /// The time between two calls of a caller
+    /// Interval between two calls of a caller
     #[arg(long, value_name = "TIME", default_value = "25ms", value_parser = time)]
     every: Duration,
     #[command(subcommand)]
@@ -49,10 +49,10 @@ struct Flags {
 
 #[derive(Debug, Subcommand)]
 enum Role {
-    /// Runs an instance of the service (started by the demo itself)
+    /// Run an instance of the service (started by the demo itself)
     #[command(hide = true)]
     Instance {
-        /// The id of the instance
+        /// Id of the instance
         id: String,
     },
 }

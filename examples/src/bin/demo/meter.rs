@@ -68,7 +68,7 @@ impl Meter {
         self.instances.get(id).and_then(|instance| instance.samples.back()).map_or([0; 2], |(_, calls)| *calls)
     }
 
-    /// The calls a second that arrive at an instance.
+    /// The calls per second that arrive at an instance.
     pub(crate) fn rate(&self, id: &str) -> f64 {
         let ends = self.instances.get(id).and_then(|instance| instance.samples.front().zip(instance.samples.back()));
         let Some(((then, before), (now, after))) = ends else { return 0.0 };

@@ -1,4 +1,4 @@
-//! The sequence of events under constant calls: one instance is killed, one answers 500 for a while, one hangs for a
+//! The sequence of events under constant calls: one instance is killed, one returns 500 for a while, one hangs for a
 //! while, and a new one joins.
 
 use std::future::Future;
@@ -44,7 +44,7 @@ enum Event {
     Join,
 }
 
-/// What has happened so far.
+/// The state of the running demo.
 struct Play<'a> {
     stage: &'a mut Stage,
     open: Open,

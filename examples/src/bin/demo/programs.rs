@@ -1,6 +1,6 @@
 //! The programs of the demo: building, starting and stopping them.
 //!
-//! They are built with the cargo, profile and target folder of the demo itself. `stage` defines their arguments.
+//! They are built with the cargo, profile and target directory of the demo itself. `stage` defines their arguments.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command as Build, Stdio};
@@ -17,7 +17,7 @@ const START_LIMIT: Duration = Duration::from_secs(30);
 /// How long a program may take to exit after SIGTERM.
 const END_LIMIT: Duration = Duration::from_secs(5);
 
-/// The folder of the programs.
+/// The directory of the binaries.
 pub(crate) struct Programs {
     folder: PathBuf,
 }
@@ -32,7 +32,7 @@ impl Programs {
     }
 }
 
-/// Builds the control node and the sidecar into the folder of this program. Without cargo, when the demo was copied,
+/// Builds the control node and the sidecar into the directory of this binary. Without cargo, when the demo was copied,
 /// they must already be there.
 pub(crate) fn build() -> Result<Programs, Error> {
     let own = std::env::current_exe()?;

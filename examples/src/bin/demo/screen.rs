@@ -15,12 +15,12 @@ const BAR: f64 = 12.0;
 /// A row of the table: one instance.
 pub(crate) struct RowShown {
     pub(crate) id: &'static str,
-    /// The calls a second that arrive at it, failed ones included.
+    /// The calls per second that arrive at it, failed ones included.
     pub(crate) rate: f64,
     /// Its successful responses, by kind of caller.
     pub(crate) calls: [u64; 2],
     pub(crate) registry: &'static str,
-    /// None if it was killed.
+    /// The instance's behavior; `None` if it was killed.
     pub(crate) behavior: Option<Behavior>,
 }
 
@@ -83,7 +83,7 @@ impl Screen {
         write(&format!("{event}\n"))
     }
 
-    /// Prints the present state.
+    /// Prints the current state.
     pub(crate) fn draw(&mut self, ran: Duration, rows: &[RowShown], counts: &Counts) -> io::Result<()> {
         if self.terminal { self.table(ran, rows, counts) } else { self.line(ran, rows, counts) }
     }
@@ -194,7 +194,7 @@ impl Screen {
     }
 }
 
-/// What the traffic did during and after a fault.
+/// Describes how the traffic moved during and after a fault.
 fn course(fault: &Fault) -> String {
     let title = format!("instance {} that {}", fault.id, fault.behavior.words());
     let Some((_, lasted, calls)) = fault.ended else { return format!("{title}: not recovered yet\n") };

@@ -1,6 +1,6 @@
 //! The processes of the demo: a control node, a sidecar and instances.
 //!
-//! This file defines their arguments. All files are in one temporary folder, which is removed at the end.
+//! This file defines their arguments. All files are in one temporary directory, which is removed at the end.
 
 use std::time::{Duration, Instant};
 
@@ -17,7 +17,7 @@ use crate::{Error, load, screen};
 pub(crate) const SERVICE: &str = "hello";
 /// The instance that is killed.
 pub(crate) const KILLED: &str = "hello-a";
-/// The instance that answers 500 for a while.
+/// The instance that returns 500 for a while.
 pub(crate) const FAILING: &str = "hello-b";
 /// The instance that hangs for a while.
 pub(crate) const HANGING: &str = "hello-c";
@@ -42,7 +42,7 @@ pub(crate) struct Stage {
     running: Vec<Program>,
 }
 
-/// What the callers need.
+/// The addresses and handles that the callers need.
 #[derive(Clone)]
 pub(crate) struct Open {
     /// The `host:port` of the control node.
@@ -145,7 +145,7 @@ impl Stage {
         }
     }
 
-    /// Stops everything and removes the folder.
+    /// Stops everything and removes the directory.
     pub(crate) async fn close(mut self) {
         if let Some(open) = self.open.take() {
             open.client.shutdown().await;

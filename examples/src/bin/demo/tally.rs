@@ -48,7 +48,7 @@ pub(crate) struct Row {
 }
 
 impl Tally {
-    /// Counts a call: the instance that answered, or the reason of the failure.
+    /// Counts a call: the instance that responded, or the reason of the failure.
     pub(crate) fn count(&self, way: Way, outcome: Result<String, String>) {
         let way_number = way as usize;
         let mut counts = self.counts.lock();

@@ -9,7 +9,7 @@ use crate::api::decode::Ignored;
 /// Replaces a secret that the caller may not see.
 pub const HIDDEN: &str = "<hidden>";
 
-/// Formats a time since 1970 for answers (RFC 3339).
+/// Formats a time since 1970 for responses (RFC 3339).
 #[must_use]
 pub fn timestamp(since: Duration) -> String {
     humantime::format_rfc3339_nanos(UNIX_EPOCH + since.min(Duration::from_secs(253_402_300_799))).to_string()
@@ -81,7 +81,7 @@ pub struct TemplatedPolicy {
     pub datacenters: Vec<String>,
     #[serde(skip_serializing)]
     #[cfg_attr(feature = "schema", schemars(skip))]
-    /// Shown by some servers.
+    /// The template's id, which only some servers return.
     pub template_id: Ignored,
 }
 
@@ -98,7 +98,7 @@ pub struct Given {
     pub templated: Vec<TemplatedPolicy>,
 }
 
-/// A question of `POST /v1/internal/acl/authorize`, with its answer.
+/// A permission query of `POST /v1/internal/acl/authorize`, with its result.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
@@ -109,11 +109,11 @@ pub struct Authorization {
     pub segment: String,
     /// `read`, `list` or `write`.
     pub access: String,
-    /// The answer.
+    /// Whether the access is allowed.
     pub allow: bool,
 }
 
-/// A template as it is shown.
+/// A template in a response.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]

@@ -9,7 +9,7 @@ use crate::api::decode::Ignored;
 use crate::duration::GoDuration;
 use crate::index::Index;
 
-/// An auth method: written and shown.
+/// An auth method in requests and responses.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
@@ -20,10 +20,10 @@ pub struct AuthMethod {
     /// `jwt`, `kubernetes`, …
     pub kind: String,
     #[serde(skip_serializing_if = "String::is_empty")]
-    /// A readable text.
+    /// A human-readable name.
     pub display_name: String,
     #[serde(skip_serializing_if = "String::is_empty")]
-    /// A readable text.
+    /// A human-readable description.
     pub description: String,
     #[serde(rename = "MaxTokenTTL", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(with = "Option<String>"))]
@@ -50,7 +50,7 @@ pub struct BindVars {
     pub name: String,
 }
 
-/// A binding rule: written and shown.
+/// A binding rule in requests and responses.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
@@ -58,11 +58,11 @@ pub struct BindingRule {
     #[serde(rename = "ID")]
     /// Its id; chosen by the server for a new one.
     pub id: String,
-    /// A readable text.
+    /// A human-readable description.
     pub description: String,
     /// The auth method that it applies to.
     pub auth_method: String,
-    /// A filter over claims; empty for every login.
+    /// A filter over claims; empty forevery login.
     pub selector: String,
     /// `service`, `node`, `role`, `policy` or `templated-policy`.
     pub bind_type: String,
@@ -86,7 +86,7 @@ pub struct LoginRequest {
     pub auth_method: String,
     /// The credential that proves the identity.
     pub bearer_token: String,
-    /// A readable text.
+    /// Metadata of the login.
     pub meta: BTreeMap<String, String>,
     /// `default` or empty.
     pub namespace: Ignored,

@@ -1,7 +1,7 @@
-//! `/v1/acl/…`: tokens, policies, roles and logins in requests and answers.
+//! `/v1/acl/…`: tokens, policies, roles and logins in requests and responses.
 //!
-//! Requests accept all fields of answers, because clients write back what they read; fields set by the server (indexes,
-//! digests, times) are ignored. A secret is shown only to its holder, otherwise it is [`HIDDEN`].
+//! Requests accept all fields of responses, because clients write back what they read; fields set by the server
+//! (indexes, digests, times) are ignored. A secret is shown only to its holder, otherwise it is [`HIDDEN`].
 
 mod common;
 mod login;

@@ -1,4 +1,4 @@
-//! Policies and roles as they are written and shown.
+//! Policies and roles in requests and responses.
 
 use serde::{Deserialize, Serialize};
 
@@ -6,7 +6,7 @@ use super::common::{Link, NodeIdentity, ServiceIdentity, TemplatedPolicy};
 use crate::api::decode::Ignored;
 use crate::index::Index;
 
-/// Body of the writes of a policy.
+/// Body of a request that creates or updates a policy.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
@@ -16,7 +16,7 @@ pub struct PolicyRequest {
     pub id: String,
     /// The name, which is unique.
     pub name: String,
-    /// A readable text.
+    /// A human-readable description.
     pub description: String,
     /// HCL or JSON.
     pub rules: String,
@@ -34,7 +34,7 @@ pub struct PolicyRequest {
     pub partition: Ignored,
 }
 
-/// A policy as it is shown.
+/// A policy in a response.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
@@ -44,7 +44,7 @@ pub struct Policy {
     pub id: String,
     /// The name, which is unique.
     pub name: String,
-    /// A readable text.
+    /// A human-readable description.
     pub description: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     /// The rules as written; absent in lists.
@@ -60,7 +60,7 @@ pub struct Policy {
     pub modify_index: Index,
 }
 
-/// Body of the writes of a role.
+/// Body of a request that creates or updates a role.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
@@ -70,7 +70,7 @@ pub struct RoleRequest {
     pub id: String,
     /// The name, which is unique.
     pub name: String,
-    /// A readable text.
+    /// A human-readable description.
     pub description: String,
     /// Policies, by id or name.
     pub policies: Vec<Link>,
@@ -92,7 +92,7 @@ pub struct RoleRequest {
     pub partition: Ignored,
 }
 
-/// A role as it is shown.
+/// A role in a response.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
@@ -102,7 +102,7 @@ pub struct Role {
     pub id: String,
     /// The name, which is unique.
     pub name: String,
-    /// A readable text.
+    /// A human-readable description.
     pub description: String,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     /// Policies.

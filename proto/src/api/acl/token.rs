@@ -1,4 +1,4 @@
-//! Tokens as they are written and shown.
+//! Tokens in requests and responses.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,7 +8,7 @@ use crate::api::decode::Ignored;
 use crate::duration::GoDuration;
 use crate::index::Index;
 
-/// Body of the writes of a token. Its `Debug` does not show the secret.
+/// Body of a request that creates or updates a token. Its `Debug` does not show the secret.
 #[derive(Clone, Default, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
@@ -19,7 +19,7 @@ pub struct TokenRequest {
     #[serde(rename = "SecretID")]
     /// The secret; chosen by the server if empty.
     pub secret_id: String,
-    /// A readable text.
+    /// A human-readable description.
     pub description: String,
     /// Policies, by id or name.
     pub policies: Vec<Link>,
@@ -67,13 +67,13 @@ impl std::fmt::Debug for TokenRequest {
     }
 }
 
-/// A token as it is shown. Its `Debug` does not show the secret.
+/// A token in a response. Its `Debug` does not show the secret.
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Token {
     #[serde(rename = "ID", skip_serializing_if = "String::is_empty")]
-    /// The secret, repeated in the answer to a bootstrap.
+    /// The secret, repeated in the response to a bootstrap.
     pub id: String,
     #[serde(rename = "AccessorID")]
     /// The public id.
@@ -81,7 +81,7 @@ pub struct Token {
     #[serde(rename = "SecretID")]
     /// The secret, or [`HIDDEN`](super::HIDDEN).
     pub secret_id: String,
-    /// A readable text.
+    /// A human-readable description.
     pub description: String,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     /// Policies.
@@ -115,7 +115,7 @@ pub struct Token {
     /// The index of its last change.
     pub modify_index: Index,
     #[serde(skip_serializing_if = "Option::is_none")]
-    /// False; lists have it.
+    /// Always false; present only in lists.
     pub legacy: Option<bool>,
     #[serde(flatten, skip_serializing_if = "Option::is_none")]
     /// The linked policies and roles, if requested.

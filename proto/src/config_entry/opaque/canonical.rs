@@ -1,4 +1,4 @@
-//! Converts the fields of an entry to the spelling of answers, and refuses unknown ones.
+//! Converts the fields of an entry to the spelling of responses, and refuses unknown ones.
 
 use serde::Deserialize as _;
 use serde_json::{Map, Value};
@@ -8,7 +8,7 @@ use super::fields::{COMMON, Field, Shape, fields};
 use crate::api::decode::{Unknown, check_tenancy, is_same_field};
 use crate::duration::GoDuration;
 
-/// Converts the fields of an entry to the spelling of answers.
+/// Converts the fields of an entry to the spelling of responses.
 ///
 /// # Errors
 /// Names the unknown field, or the one with the wrong type.
@@ -116,7 +116,7 @@ mod tests {
             "Defaults": {"MaxConnections": 5, "MaxPendingRequests": null, "MaxConcurrentRequests": null},
             "ExtAuthz": {"Enabled": true}, "Status": {"Conditions": null}});
         let mut shown = gateway.clone();
-        // Its client sends null for what is not set.
+        // Consul's Go client sends null for unset fields.
         shown["Defaults"] = json!({"MaxConnections": 5});
         assert_eq!(parse(gateway), Ok(shown));
         let route = json!({"Kind": "tcp-route", "Name": "r", "Parents": [{"Kind": "api-gateway", "Name": "in"}],

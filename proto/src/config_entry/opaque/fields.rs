@@ -20,7 +20,7 @@ pub(super) enum Shape {
     Nanos,
 }
 
-/// The name in answers, and the shape.
+/// The name in responses, and the shape.
 pub(super) type Field = (&'static str, Shape);
 
 use Shape::{Any, List, Nanos, Object, Open, OpenList, Text};

@@ -1,7 +1,7 @@
-//! Weighted turns that pass over an endpoint which is clearly slower or busier than its peers: the core of the default
-//! policy.
+//! Weighted round robin that skips an endpoint which is clearly slower or busier than its peers: the core of the
+//! default policy.
 //!
-//! Endpoints that are about equally well keep their turns, so their shares are those of their weights at any rate. An
+//! Endpoints that are about equally fast keep their turns, so their shares are those of their weights at any rate. An
 //! endpoint is compared with a few others, by what this process saw of its own calls. A slower one keeps its turn by a
 //! chance that falls steeply with the ratio and rises again while it is not called, so that its recovery is noticed.
 
@@ -15,17 +15,17 @@ use crate::endpoint::EndpointStats;
 
 /// The number of peers with which an endpoint is compared.
 const PEERS: usize = 3;
-/// Turns taken before the call goes to the peer that was better than the last of them.
+/// The maximum number of turns per pick; after that, the call goes to the peer that beat the last candidate.
 const TURNS_MAX: u32 = 4;
 /// Added to both response times before they are compared, in microseconds: smaller differences are noise.
 const LATENCY_NOISE: f32 = 500.0;
-/// An endpoint that is up to so many times slower than a peer is about equally well.
+/// The latency ratio up to which an endpoint counts as equal to a peer.
 const SLOWER_MIN: f32 = 2.0;
-/// A higher ratio counts as this one, which bounds the time until the endpoint is tried again.
+/// The cap on the latency ratio, which bounds the time until the endpoint is tried again.
 const SLOWER_MAX: f32 = 6.0;
-/// The ratio is halved for each such time without a call, in microseconds.
+/// The half-life of the ratio while the endpoint gets no call, in microseconds.
 const HALF_LIFE: f32 = 7_500_000.0;
-/// An endpoint with up to so many times the calls in flight of a peer, and one more, is about equally busy.
+/// An endpoint counts as equally busy up to this factor times a peer's calls in flight, plus one.
 const BUSIER_MIN: f32 = 1.5;
 
 /// Picks by turns, response times and calls in flight.
@@ -33,7 +33,7 @@ const BUSIER_MIN: f32 = 1.5;
 pub(super) struct AdaptiveRotation(Rotation);
 
 impl AdaptiveRotation {
-    /// Builds it; `None` for an empty set.
+    /// Builds the picker; `None` for an empty set.
     pub(super) fn new(set: &EndpointSet, seed: u64) -> Option<Self> {
         weighted_round_robin(set, seed).map(|rotation| Self(rotation.with_moving_start()))
     }
@@ -45,7 +45,7 @@ impl Picker for AdaptiveRotation {
         let mut better = None;
         for _ in 0..TURNS_MAX {
             let position = self.0.pick(set, request, context)?;
-            // Not a turn of its own, which the rotation would lose.
+            // Peek, because taking a turn would make the rotation skip an endpoint.
             let random = context.peek_random();
             let peers = set.around(hash::below(random as u32, set.len()));
             let peers = peers.filter(|peer| *peer != position && context.allows(set, request, *peer));
@@ -73,8 +73,8 @@ pub(super) fn is_busier(set: &EndpointSet, one: (usize, u64), other: (usize, u64
     one.1 as f32 * other_weight > factor * other.1 as f32 * weight + weight.max(other_weight)
 }
 
-/// Reports whether `helper` may take calls from a busier endpoint. It may be idle only because it fails fast, is avoided
-/// for being slow, or has let every caller wait in vain.
+/// Reports whether `helper` may take calls from a busier endpoint. It may be idle only because it fails fast, is
+/// avoided for being slow, or has never responded.
 pub(super) fn may_relieve(helper: &EndpointStats, busier: &EndpointStats, now: u64) -> bool {
     let times = helper.response_times();
     let is_unproven = times.expected(now) == 0 && times.at_least(now) as f32 > LATENCY_NOISE;

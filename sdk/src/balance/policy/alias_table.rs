@@ -1,4 +1,4 @@
-//! Draws by weight in one load, whatever the weights: Vose's alias method (1991).
+//! Weighted sampling with one memory read: Vose's alias method (1991).
 
 use super::super::hash;
 
@@ -9,8 +9,8 @@ const FULL: u64 = 1 << 32;
 #[derive(Debug)]
 pub(in crate::balance) struct AliasTable(Box<[Column]>);
 
-/// The column of one position: below the threshold its own, above it that of another one. A position of weight 0 has no
-/// part of its column.
+/// The column of one position: a draw below the threshold selects that position, any other its alias. A position of
+/// weight 0 has no part of its column.
 #[derive(Clone, Copy, Debug)]
 #[repr(align(8))]
 struct Column {
@@ -19,7 +19,7 @@ struct Column {
 }
 
 impl AliasTable {
-    /// Builds columns of equal height, of at most two positions each: what a tall one has too much fills up a short one.
+    /// Builds columns of equal height, of at most two positions each: the excess of a tall column fills up a short one.
     /// Takes the weights by position, of which one at least is above 0.
     pub(super) fn new(weights: &[u32]) -> Self {
         let total: u64 = weights.iter().map(|weight| u64::from(*weight)).sum();
@@ -38,7 +38,7 @@ impl AliasTable {
                 short.extend((heights[high] < FULL).then_some(high));
             }
         }
-        // A column that is left is full but for rounding, and stays its own.
+        // A remaining column is full except for rounding, and needs no alias.
         Self(columns.into())
     }
 

@@ -5,12 +5,12 @@
 //! endpoint spread over all and not onto one neighbour (Chen, Coleman, Shrivastava 2021). After [`TRIES_MAX`] tries the least
 //! loaded endpoint seen is picked.
 //!
-//! In flight is what this process has in flight, or what the server last reported if that is more and recent. With reports
-//! the bound is that of all clients together, without them of each client alone. The report of one server is soon out of
-//! date, and clients that follow old reports herd; the total of all changes slowly. So the pick is a guess, and
-//! [`Picker::bound`] tells the call the bound, which it passes on for the server to decide by its exact count
-//! (`crate::load::admits`). The totals are running sums: a pick corrects them by what changed at the endpoints it looks at,
-//! and at one more that it visits in turn, so no pick visits all.
+//! An endpoint's load is this process's calls in flight, or the server's last report if that is higher and recent. With
+//! reports the bound applies to all clients together, without them to each client alone. The report of one server is
+//! soon out of date, and clients that follow old reports herd; the total of all changes slowly. So the pick is a guess,
+//! and [`Picker::bound`] tells the call the bound, which it passes on for the server to decide by its exact count
+//! (`crate::load::admits`). The totals are running sums: a pick corrects them by what changed at the endpoints it looks
+//! at, and at one more that it visits in turn, so no pick visits all.
 
 use std::sync::atomic::{AtomicI64, AtomicU32, Ordering::Relaxed};
 
@@ -21,12 +21,12 @@ use super::super::request::PickRequest;
 use super::load_totals::{FairShares, LoadTotals, REPORTED, SHARE_BITS};
 use crate::endpoint::EndpointLoad;
 
-/// Endpoints tried for one key. At a factor of 125 % at least one in five has room, so 0.08 % of the searches find none;
-/// only very hot keys need that many tries.
+/// The maximum number of endpoints tried for one key. At a factor of 125 % at least one in five has room, so 0.08 % of
+/// the searches find none; only very hot keys need that many tries.
 const TRIES_MAX: u64 = 32;
-/// For so many milliseconds a report counts as the load of its server,
+/// The maximum age of a report that counts as its server's load, in milliseconds.
 const REPORT_AGE_MAX: u32 = 500;
-/// and for so many in the total, where errors cancel out.
+/// The maximum age of a report that counts in the total, where errors cancel out, in milliseconds.
 const TOTAL_AGE_MAX: u32 = 10_000;
 /// Larger ages belong to reports newer than the coarse clock, whose ages wrapped.
 const REPORT_AGE_WRAPPED: u32 = 1 << 23;
@@ -45,7 +45,7 @@ pub(super) struct Bounded {
 }
 
 impl Bounded {
-    /// Builds it over the picker of a hash policy. `factor` is in percent of the fair share, at least 100.
+    /// Builds the picker over the picker of a hash policy. `factor` is in percent of the fair share, at least 100.
     pub(super) fn new(set: &EndpointSet, picker: Box<dyn Picker>, factor: u32) -> Self {
         let shares = FairShares::new(set, factor);
         let now = set.snapshot().ejections().clock().coarse();
@@ -77,7 +77,8 @@ impl Bounded {
         }
     }
 
-    /// Adds what changed. Usually that is one sum, and an atomic addition costs as much as the rest of a pick.
+    /// Updates only the sums that changed. Usually that is one, and an atomic addition costs as much as the rest of a
+    /// pick.
     #[inline]
     fn correct(&self, by: LoadTotals) {
         let sums = [(&self.reported, by.reported), (&self.own, by.own), (&self.reported_share, by.reported_share)];
@@ -95,7 +96,7 @@ impl Bounded {
             return (0, None);
         };
         let (load, count) = load(endpoint, now);
-        // Read before written: between two calls of a quiet endpoint there is nothing to write.
+        // Read first, because the count of a quiet endpoint rarely changes.
         if counted.load(Relaxed) == count {
             return (u64::from(load), None);
         }
@@ -116,7 +117,7 @@ impl Bounded {
     }
 }
 
-/// Returns the calls in flight at an endpoint as far as this process knows, and what counts in the total.
+/// Returns the calls in flight at an endpoint as far as this process knows, and its contribution to the total.
 #[inline]
 fn load(endpoint: &EndpointLoad, now: u64) -> (u32, u32) {
     let own = (endpoint.in_flight() as u32) & !REPORTED;

@@ -143,7 +143,7 @@ fn event() -> impl Strategy<Value = Event> {
 }
 
 proptest! {
-    /// The running sums are those of what was counted, and once every endpoint was visited those of a new picker.
+    /// The running sums match the counted loads, and equal those of a new picker once every endpoint was visited.
     #[test]
     fn running_totals_equal_a_new_count(
         weights in proptest::collection::vec(0u32..3, 1..20),

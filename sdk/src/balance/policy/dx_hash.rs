@@ -1,10 +1,10 @@
 //! Consistent hashing over the slots that the registry assigns: DxHash (Dong and Wang 2021), with nested arrays.
 //!
-//! A key walks its own sequence of slots until it meets a slot with an endpoint. Which endpoint that is depends on the slots
-//! in use only, not on history, the order of answers or other clients. An endpoint that leaves gives up its own keys and no
-//! others; one that joins takes its share of all keys and moves nothing else. This holds for all sizes of the array,
-//! because the sequences are nested: without the slots above some power of two, a sequence is the one of the smaller array.
-//! (With DxHash's own sequences half of all keys move whenever the array doubles.)
+//! A key walks its own sequence of slots until it meets a slot with an endpoint. Which endpoint that is depends on the
+//! slots in use only, not on history, the order of responses or other clients. An endpoint that leaves gives up its own
+//! keys and no others; one that joins takes its share of all keys and moves nothing else. This holds for all sizes of
+//! the array, because the sequences are nested: without the slots above some power of two, a sequence is the one of the
+//! smaller array. (With DxHash's own sequences half of all keys move whenever the array doubles.)
 //!
 //! Layout, equal in all processes and versions; `mix`, `GOLDEN` and `below` are those of [`super::super::hash`]:
 //! - Level 0 is slot 0; level l > 0 has the slots from 2^(l-1) to below 2^l: as many as all levels below it together.
@@ -15,8 +15,8 @@
 //! - A slot of weight w accepts if the leading b bits of `mix(place)` are below w, where 2^b is the least power of two that
 //!   is not below the highest weight. So doubling all weights changes nothing, and a changed weight moves keys from or to
 //!   its own endpoint; others move only where the highest weight passes a power of two.
-//! - After [`STEPS_MAX`] steps without success, rendezvous hashing decides, over keys `mix(slot + 1)`. That happens where not
-//!   one in fifty slots is used; those keys move when the array doubles.
+//! - After [`STEPS_MAX`] steps without success, rendezvous hashing decides, over keys `mix(slot + 1)`. That happens
+//!   where fewer than one in fifty slots is used; those keys move when the array doubles.
 //!
 //! A step without success costs about 5 ns. There are on average (size of the array × highest weight) / (sum of weights)
 //! steps, both rounded up to powers of two: below 2 where slots have no gaps and weights are equal.
@@ -26,11 +26,11 @@ use super::super::hash;
 use super::super::picker::{PickContext, Picker};
 use super::super::request::PickRequest;
 
-/// Slots are below this. Where one is not, or an endpoint has no slot, this hash cannot be used.
+/// The exclusive upper bound of slots. This hash cannot be used if an endpoint has a larger slot, or none.
 const SLOTS_MAX: u32 = 1 << 20;
-/// Levels of an array of so many slots.
+/// The number of levels of an array with `SLOTS_MAX` slots.
 const LEVELS: usize = 21;
-/// Steps a key takes at most.
+/// The maximum number of steps for one key.
 const STEPS_MAX: u8 = 250;
 /// Steps taken without going down level by level; one key in 50 takes more where slots have no gaps.
 const QUICK: usize = 4;
@@ -63,7 +63,7 @@ pub(super) struct DxHash {
 }
 
 impl DxHash {
-    /// Builds it for a set in which each endpoint has a slot of its own; otherwise `None`.
+    /// Builds the picker for a set in which each endpoint has a slot of its own; otherwise `None`.
     pub(super) fn new(set: &EndpointSet) -> Option<Self> {
         let snapshot = set.snapshot();
         let (mut highest, mut heaviest) = (None, 1);

@@ -69,8 +69,8 @@ fn endpoints_without_slots_of_their_own_are_refused() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(32))]
 
-    /// Whatever the weight of an endpoint becomes (0 removes it) below the highest one, and however the array grows or
-    /// shrinks by it: keys move either from that endpoint or to it.
+    /// Changing one endpoint's weight below the highest weight (0 removes it) moves keys only from or to that endpoint,
+    /// even if the array grows or shrinks.
     #[test]
     fn a_change_moves_keys_of_one_endpoint_only(
         rows in prop_oneof![

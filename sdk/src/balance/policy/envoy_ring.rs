@@ -1,9 +1,9 @@
-//! Ring hash as Envoy lays it out (`ring_hash`), bit for bit.
+//! Envoy-compatible ring hash (`ring_hash`), identical bit for bit.
 //!
-//! Point j of `host:port` on a ring of 64 bits is XXH64, seed 0, over those bytes, `_` and the digits of j. The lightest
-//! endpoint has a whole number of points, the least with which the ring has its minimum size; the others have as many as
-//! their share says, counted in the order of id and node. Hashing over slots falls back to the same ring by id and node
-//! instead of the address.
+//! Point j of `host:port` on a ring of 64 bits is XXH64, seed 0, over those bytes, `_` and the digits of j. The
+//! lightest endpoint has a whole number of points, the least with which the ring has its minimum size; the others have
+//! points in proportion to their weights, counted in the order of id and node. Hashing over slots falls back to the
+//! same ring by id and node instead of the address.
 
 use super::super::endpoint_set::EndpointSet;
 use super::super::hash;
@@ -14,7 +14,7 @@ use crate::endpoint::Endpoint;
 /// Points per endpoint of a ring by id: its balance and disruption are those of nginx's ring.
 const POINTS_BY_ID: u64 = 160;
 
-/// Builds the ring with so many points at least and at most; `None` for an empty set.
+/// Builds the ring with the given minimum and maximum number of points; `None` for an empty set.
 pub(super) fn envoy_ring(set: &EndpointSet, points_min: u32, points_max: u32) -> Option<Ring> {
     let points_max = u64::from(points_max).min(POINTS_MAX);
     lay_out(set, points_min.into(), points_max, |endpoint| endpoint.authority().as_bytes().to_vec())

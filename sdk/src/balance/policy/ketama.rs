@@ -1,9 +1,9 @@
-//! Ring hash as nginx lays it out (`hash … consistent`, ketama), bit for bit.
+//! nginx-compatible ring hash (`hash … consistent`, ketama), identical bit for bit.
 //!
-//! Each endpoint of weight w puts `points × w` points (160 per unit in nginx) on a ring of 32 bits. Point j of `host:port` is
-//! CRC-32 over the bytes of `host`, one zero byte, the digits of `port`, and the four bytes of point j−1, lowest first (zero
-//! before the first). A key is looked up by the low 32 bits of its hash. Of two points with one hash, that of the endpoint
-//! that is first by id, then node, comes first.
+//! Each endpoint of weight w puts `points × w` points (160 per unit in nginx) on a ring of 32 bits. Point j of
+//! `host:port` is CRC-32 over the bytes of `host`, one zero byte, the digits of `port`, and the four bytes of point
+//! j−1, lowest first (zero before the first). A key is looked up by the low 32 bits of its hash. Points with equal
+//! hashes are ordered by their endpoints' id, then node.
 
 use super::super::endpoint_set::EndpointSet;
 use super::parallel;

@@ -1,7 +1,8 @@
 //! Least request: the endpoint with the fewest calls of this process in flight, per weight.
 //!
-//! Of a few endpoints all are compared; of many, two that are drawn by weight. Ties are broken by a draw by weight, so that
-//! the weights also hold for a caller that makes one call at a time. The load that servers report belongs to another policy.
+//! A small set is compared in full; from a large one, two endpoints are drawn by weight. Ties are broken by a draw by
+//! weight, so that the weights also hold for a caller that makes one call at a time. The load that servers report
+//! belongs to another policy.
 
 use super::super::endpoint_set::EndpointSet;
 use super::super::hash;
@@ -21,12 +22,12 @@ pub(super) struct LeastRequest {
 }
 
 impl LeastRequest {
-    /// Builds it for a set; up to `scan_max` endpoints are all compared.
+    /// Builds the picker for a set; up to `scan_max` endpoints are all compared.
     pub(super) fn new(set: &EndpointSet, scan_max: u32) -> Self {
         Self { choices: TwoChoices::new(set), scan: set.len() <= scan_max }
     }
 
-    /// Returns which of two has less in flight for its weight; the first one on a tie.
+    /// Returns which of two endpoints has fewer calls in flight for its weight; the first one on a tie.
     #[inline]
     fn less_loaded(&self, set: &EndpointSet, first: usize, second: usize) -> usize {
         let (mut one, mut other) = (load(set, first), load(set, second));

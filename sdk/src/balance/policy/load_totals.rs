@@ -6,7 +6,7 @@ use super::super::endpoint_set::EndpointSet;
 
 /// Marks a load that the server reported itself.
 pub(super) const REPORTED: u32 = 1 << 31;
-/// Bits after the point of a share.
+/// The number of fractional bits of a share.
 pub(super) const SHARE_BITS: u32 = 32;
 
 /// The requests in flight at all servers, or a difference of two such totals.
@@ -30,7 +30,7 @@ impl AddAssign for LoadTotals {
 }
 
 impl LoadTotals {
-    /// Returns what a server with this load and share adds.
+    /// Returns the contribution of a server with this load and share.
     pub(super) fn of(load: u32, share: u64) -> Self {
         let requests = i64::from(load & !REPORTED);
         match load & REPORTED {
@@ -65,7 +65,7 @@ impl LoadTotals {
 #[derive(Debug)]
 pub(super) enum FairShares {
     Equal(u64),
-    /// By position; 0 outside of the set.
+    /// The shares by position; 0 outside of the set.
     ByWeight(Box<[u64]>),
 }
 

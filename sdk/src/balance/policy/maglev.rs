@@ -1,10 +1,10 @@
 //! Maglev (Eisenbud et al. 2016): a table of 65,537 entries that endpoints fill in turns, bit for bit as Envoy does.
 //!
-//! Layout. Endpoints stand in the order of the bytes of `host:port`. Each visits the entries from XXH64 (seed 0) of those
-//! bytes modulo 65,537 on, in steps of XXH64 (seed 1) of them modulo 65,536, plus 1; at its turn it takes the first free
-//! entry. The heaviest endpoint has a turn in every round, one of a third of its weight in every third, in the arithmetic of
-//! Envoy: weights as shares of all in 64-bit floating numbers, `round × share < turns × largest` waits. A key belongs to the
-//! entry of its hash modulo 65,537.
+//! Layout. Endpoints are sorted by the bytes of `host:port`. Each visits the entries from XXH64 (seed 0) of those bytes
+//! modulo 65,537 on, in steps of XXH64 (seed 1) of them modulo 65,536, plus 1; at its turn it takes the first free
+//! entry. The heaviest endpoint has a turn in every round, one of a third of its weight in every third, in the
+//! arithmetic of Envoy: weights as shares of all in 64-bit floating numbers, `round × share < turns × largest` waits. A
+//! key belongs to the entry of its hash modulo 65,537.
 //!
 //! The quickest look-up, with shares exact to 1 %. But when an endpoint leaves, some keys of others move too, and beyond
 //! about 600 endpoints shares are coarse.
@@ -18,7 +18,7 @@ use super::super::request::PickRequest;
 const SIZE: u32 = 65_537;
 /// Marks a free entry.
 const FREE: u32 = u32::MAX;
-/// Times that a hash is mixed again, in search of an allowed endpoint.
+/// The maximum number of rehashes to find an allowed endpoint.
 const LOOKS_MAX: u32 = 32;
 
 /// Picks by the entry of a key.
@@ -35,7 +35,7 @@ struct Filler {
     /// The entry it looks at next, and the distance to the one after.
     entry: u32,
     skip: u32,
-    /// It waits while its share times the round is below this.
+    /// The endpoint skips its turn while its share times the round is below this.
     target: f64,
 }
 
@@ -125,7 +125,7 @@ mod tests {
         hash::crc32(&maglev.table.iter().flat_map(|position| position.to_le_bytes()).collect::<Vec<u8>>())
     }
 
-    // From a second implementation, in another language, which was first found equal to the answers of a real Envoy.
+    // From a second implementation, in another language, which was verified against the choices of a real Envoy.
     #[test]
     fn golden_tables() {
         assert_eq!(digest(&maglev(&[1; 9])), 0xD92D_86C4);

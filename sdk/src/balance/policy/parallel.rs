@@ -1,11 +1,11 @@
-//! Work on millions of points, shared among all processors.
+//! Work on millions of points, shared among all cores.
 
 use std::{mem, thread};
 
-/// From so many points on, further threads save more time than it takes to start them.
+/// The number of points from which further threads save more time than it takes to start them.
 const POINTS_MIN: usize = 1 << 20;
 
-/// Runs `work` on each part: on all processors if the parts hold many points together, else on this thread.
+/// Runs `work` on each part: on all cores if the parts hold many points together, else on this thread.
 pub(super) fn for_each<T: Send>(mut parts: Vec<T>, points: usize, work: impl Fn(T) + Sync) {
     let threads = if points < POINTS_MIN { 1 } else { thread::available_parallelism().map_or(1, usize::from) };
     let share = parts.len() / threads;

@@ -1,10 +1,11 @@
 //! Peak EWMA: of two endpoints drawn by weight, the one where a call is expected to end first.
 //!
-//! Expected is the moving average of the time that calls take there (Finagle's rule, see [`crate::endpoint::Latency`])
-//! times the calls of this process in flight and this one, per weight. Of two idle endpoints with about the same average the
-//! first is picked, so that they get calls by their weights. A failure never lowers the average. An average fades while no call is made, so one peak does not exclude an endpoint for good. An endpoint
-//! without an average counts as half as slow as the one it is compared with: it is called soon, and with one call in
-//! flight it is as slow as the others. Counted as free, it would get every call until its first answer.
+//! The expected time is the moving average of the time that calls take there (Finagle's rule, see
+//! [`crate::endpoint::Latency`]) times the calls of this process in flight and this one, per weight. Of two idle
+//! endpoints with about the same average the first is picked, so that they get calls by their weights. A failure never
+//! lowers the average. An average fades while no call is made, so one peak does not exclude an endpoint for good. An
+//! endpoint without an average counts as half as slow as the one it is compared with: it is called soon, and with one
+//! call in flight it is as slow as the others. Counted as free, it would get every call until its first response.
 
 use super::super::endpoint_set::EndpointSet;
 use super::super::picker::{PickContext, Picker};
@@ -21,12 +22,12 @@ const NOISE: f32 = 500.0;
 #[derive(Debug)]
 pub(super) struct PeakEwma(TwoChoices);
 
-/// What is known of a candidate.
+/// The measurements of a candidate.
 #[derive(Clone, Copy, Debug)]
 struct Candidate {
     /// In microseconds; 0 when unknown.
     latency: f32,
-    /// Calls in flight and this one, for its weight beside the other one's.
+    /// The calls in flight including this one, scaled by the other candidate's weight.
     calls: f32,
 }
 
@@ -101,7 +102,7 @@ mod tests {
         (clock, Balancer::with_seed(Policy::PeakEwma, Arc::new(snapshot), 1))
     }
 
-    /// Makes calls to one after the other, each as long as `millis` says for its endpoint.
+    /// Makes sequential calls, each as long as `millis` returns for its endpoint.
     fn calls(
         clock: &Clock,
         balancer: &Balancer,
@@ -125,7 +126,7 @@ mod tests {
         let counts = calls(&clock, &balancer, 4000, |id| if id == "0" { 50 } else { 5 });
         let slow = counts["0"];
         assert!(slow < 400, "{counts:?}");
-        // Quick again: what was learned fades, it is tried, and gets its share.
+        // Once the endpoint is fast again, its average decays, it is retried, and it regains its share.
         let counts = calls(&clock, &balancer, 20_000, |_| 5);
         assert!(counts["0"] > 1000, "{counts:?}");
         let counts = calls(&clock, &balancer, 20_000, |_| 5);

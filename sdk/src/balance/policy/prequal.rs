@@ -1,10 +1,9 @@
 //! The default policy: weighted turns, corrected by the load that endpoints report (Prequal; Wydrowski et al., NSDI 2024).
 //!
-//! `adaptive_rotation` proposes an endpoint. If that endpoint answers probes, the best result in
+//! `adaptive_rotation` proposes an endpoint. If that endpoint responds to probes, the best result in
 //! [`crate::endpoint::ProbePool`] takes the call instead where it is clearly less loaded. While the service is busy, it
-//! also does so where the proposed endpoint has no result or reports a far higher latency, and always in a service
-//! that is larger than the pool, whose results are a sample by weight. When to probe is decided in
-//! `load`.
+//! also does so where the proposed endpoint has no result or reports a far higher latency, and always in a service that
+//! is larger than the pool, whose results are a sample by weight. When to probe is decided in `load`.
 
 use super::super::endpoint_set::EndpointSet;
 use super::super::picker::{PickContext, Picker};
@@ -19,13 +18,13 @@ pub(super) const PROBE_RESULTS: u32 = 16;
 pub(super) struct Prequal(AdaptiveRotation);
 
 impl Prequal {
-    /// Builds it; `None` for an empty set.
+    /// Builds the picker; `None` for an empty set.
     pub(super) fn new(set: &EndpointSet, seed: u64) -> Option<Self> {
         AdaptiveRotation::new(set, seed).map(Self)
     }
 }
 
-/// Reports whether an endpoint of the set answers probes.
+/// Reports whether an endpoint of the set responds to probes.
 pub(in crate::balance) fn is_probed(set: &EndpointSet) -> bool {
     (0..set.len()).any(|nth| answers_probes(set, set.at(nth)))
 }
@@ -75,7 +74,7 @@ mod tests {
     use crate::catalog::Snapshot;
     use crate::endpoint::{Clock, Ejection, Endpoint, Load, Outcome};
 
-    /// `probed` endpoints that answer probes, then `unprobed` ones that do not.
+    /// `probed` endpoints that respond to probes, then `unprobed` ones that do not.
     fn balancer(probed: usize, unprobed: usize) -> (Balancer, Clock) {
         let clock = Clock::manual();
         let rows = (0..probed + unprobed).map(|n| {

@@ -8,7 +8,7 @@ use super::super::picker::{PickContext, Picker};
 use super::super::request::PickRequest;
 use super::alias_table::AliasTable;
 
-/// Draws made in search of an allowed endpoint before all are visited.
+/// The maximum number of draws to find an allowed endpoint before all are visited.
 const DRAWS_MAX: u32 = 8;
 
 /// Draws endpoints at random.

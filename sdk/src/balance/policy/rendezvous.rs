@@ -6,9 +6,9 @@
 //! Layout, equal in all processes and versions:
 //! - An endpoint's own hash is XXH3-64, seed 0, over the bytes of its id, one zero byte, the bytes of its node.
 //! - Its draw for a key is `mix(key ^ own)`, with `mix` of [`super::super::hash`], as a fraction `u` of 2^64.
-//! - Of equal weights the highest draw wins. Of others the lowest `-log2(u) / weight` wins (Schindelhauer and Schomaker
-//!   2005), so that shares are as weights are. The logarithm is [`super::super::hash::log2`], in whole numbers: floating ones
-//!   differ between machines. On a tie the first by id, then node, wins.
+//! - With equal weights the highest draw wins. Otherwise the lowest `-log2(u) / weight` wins (Schindelhauer and
+//!   Schomaker 2005), so that shares are proportional to weights. The logarithm is [`super::super::hash::log2`], in
+//!   integers: floating-point results differ between machines. On a tie the first by id, then node, wins.
 
 use super::super::endpoint_set::EndpointSet;
 use super::super::hash;
@@ -16,7 +16,7 @@ use super::super::picker::{PickContext, Picker};
 use super::super::request::PickRequest;
 use crate::endpoint::Endpoint;
 
-/// Draws a number for every endpoint.
+/// Draws a number forevery endpoint.
 #[derive(Debug)]
 pub(super) struct Rendezvous {
     /// In the order of identities.

@@ -13,7 +13,7 @@ use super::super::picker::{PickContext, Picker};
 use super::super::request::PickRequest;
 use super::{parallel, sort};
 
-/// Points on a ring at most, which take 1.6 GB. Beyond that the points of all endpoints shrink alike.
+/// The maximum number of points on a ring, which take 1.6 GB. Beyond that the points of all endpoints shrink alike.
 pub(super) const POINTS_MAX: u64 = 1 << 26;
 /// Words of a line.
 const WORDS: usize = 16;
@@ -23,7 +23,7 @@ const POINTS_PER_LINE: usize = 8;
 const WORD_BITS: u32 = 31;
 /// Marks a line without room for all points of its arc.
 const OVERFULL: u32 = u32::MAX >> (u32::BITS - WORD_BITS);
-/// Points visited beyond the key's own, in search of an allowed endpoint.
+/// The maximum number of points visited after the key's own to find an allowed endpoint.
 const WALK_MAX: usize = 512;
 
 /// Picks by the hash of a key.
@@ -112,10 +112,10 @@ impl Ring {
         let (line, within) = arc(key, self.lines.len());
         let place = place(within, self.place_bits);
         let Line(words) = &self.lines[line];
-        // Counts by the sign of differences, which takes few instructions: those that wait for a distant line keep the
-        // processor from fetching the next one.
+        // Counts by the sign of differences, which takes few instructions: instructions that wait for a cache miss keep
+        // the CPU from fetching the next line.
         let below = words.iter().map(|word| word.wrapping_sub(place) >> WORD_BITS).sum::<u32>() as usize;
-        // The last word is never below a place; the remainder tells the compiler.
+        // The last word is never below a place; the remainder lets the compiler drop the bounds check.
         let word = words[below % WORDS];
         if word == OVERFULL || (!self.is_exact && word & self.place_bits == place) {
             return self.search(key);
@@ -216,7 +216,7 @@ mod tests {
 
     use super::*;
 
-    /// Hashes that crowd, so that lines are overfull, ties happen and ends are met; owners of different widths.
+    /// Clustered hashes, which cause overfull lines, ties and wrap-around; owners of different bit widths.
     fn hashes() -> impl Strategy<Value = BTreeMap<u64, u32>> {
         let near = (0u64..40, prop_oneof![Just(0u64), Just(1 << 31), Just(u64::MAX >> 32)], 0u64..3);
         let near = near.prop_map(|(step, base, low)| (base.saturating_add(step).min(u64::MAX >> 32)) << 32 | low);

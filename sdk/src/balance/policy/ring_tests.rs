@@ -10,7 +10,7 @@ use super::ring::Ring;
 use crate::catalog::Snapshot;
 use crate::endpoint::Endpoint;
 
-/// Ids are chosen so that their order is that of the list, as nginx's is that of its file.
+/// Ids sort in the order of the list, because nginx uses the order of its configuration file.
 fn set(authorities: &[&str], weight: impl Fn(usize) -> u32) -> EndpointSet {
     let rows = authorities.iter().enumerate().map(|(n, authority)| {
         let (host, port) = authority.rsplit_once(':').unwrap();
@@ -40,8 +40,8 @@ fn digest(ring: &Ring) -> (usize, u32) {
     (ring.all().count(), hash::crc32(&ring.all().flat_map(bytes).collect::<Vec<u8>>()))
 }
 
-// The vectors come from a second implementation (a few lines over a library's CRC-32, XXH3 and XXH64), which
-// was first found equal to the answers of a real nginx and a real Envoy.
+// The vectors come from a second implementation (a few lines over a library's CRC-32, XXH3 and XXH64), which was
+// verified against the choices of a real nginx and a real Envoy.
 #[test]
 fn golden_rings() {
     let nine = nine(|_| 1);

@@ -1,4 +1,4 @@
-//! A fixed order of endpoints that picks walk by turns: what the round robins are made of.
+//! A fixed order of endpoints that picks walk by turns: the basis of the round robin policies.
 //!
 //! A pick is a turn and one load. An endpoint that is not allowed costs another turn, not the next slot: with the next slot
 //! the neighbour of a dead endpoint would get twice its load.
@@ -8,14 +8,14 @@ use super::super::hash;
 use super::super::picker::{PickContext, Picker};
 use super::super::request::PickRequest;
 
-/// Turns taken in search of an allowed endpoint before all are visited.
+/// The maximum number of turns to find an allowed endpoint before all are visited.
 const TURNS_MAX: u32 = 16;
 
 /// Walks a list of positions by turns.
 #[derive(Debug)]
 pub(super) struct Rotation {
     slots: Box<[u32]>,
-    /// How far the start of a round lies from that of the one before, in 1 / 2^32 of a round.
+    /// The offset between the starts of consecutive rounds, in 1 / 2^32 of a round.
     shift: u32,
 }
 

@@ -4,7 +4,7 @@ use super::parallel;
 
 /// Points per bucket of the last level, on average.
 const BUCKET: usize = 8;
-/// More buckets than 2^11 at once would not fit into the caches that translate addresses.
+/// More buckets than 2^11 at once would not fit into the TLB.
 const BITS_MAX: u32 = 11;
 
 /// Returns the points sorted by hash, those with one hash by their order, and then changed by `finish`.
@@ -63,7 +63,7 @@ fn distribute<T: Copy>(from: &[T], to: &mut [T], equal: u32, hash: &impl Fn(&T) 
     sizes
 }
 
-/// The bits by which so many points are distributed.
+/// The number of hash bits by which to distribute this many points.
 fn bits(points: usize) -> u32 {
     (points / BUCKET).checked_ilog2().unwrap_or(0).min(BITS_MAX)
 }

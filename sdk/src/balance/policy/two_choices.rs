@@ -8,7 +8,7 @@ use super::super::picker::{PickContext, Picker};
 use super::super::request::PickRequest;
 use super::random::Draw;
 
-/// Draws made in search of two allowed endpoints before all are visited.
+/// The maximum number of draws to find two allowed endpoints before all are visited.
 const DRAWS_MAX: u32 = 8;
 
 /// Draws pairs of endpoints.
@@ -34,8 +34,8 @@ impl TwoChoices {
         match set.len().checked_sub(1)? {
             0 => {}
             others if context.is_unfiltered() && self.are_weights_equal() => {
-                // The second by its distance from the first: drawing until they differ is a branch that the processor
-                // cannot predict.
+                // Draw the second by its distance from the first: drawing until they differ is a branch that the
+                // processor cannot predict.
                 let first = hash::below((random >> 32) as u32, others + 1);
                 let second = first + 1 + hash::below(random as u32, others);
                 let second = if second > others { second - others - 1 } else { second };

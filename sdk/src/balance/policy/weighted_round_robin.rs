@@ -7,7 +7,7 @@ use super::rotation::{Rotation, shuffled};
 
 /// Slots that a round may always have, which is the inverse of its precision.
 const SLOTS_MIN: u64 = 4096;
-/// Slots per endpoint beyond which precision gives way to memory.
+/// The number of slots per endpoint above which precision is given up to save memory.
 const SLOTS_PER_ENDPOINT: u64 = 4;
 /// Slots to which a round may grow, so that a very light endpoint still gets one.
 const SLOTS_FOR_LIGHT: u64 = 65_536;

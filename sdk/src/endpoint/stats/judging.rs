@@ -92,7 +92,7 @@ impl EndpointStats {
         self.shared().unmark();
     }
 
-    /// Ejects it because a connection was refused.
+    /// Ejects the endpoint because a connection was refused.
     pub(super) fn eject_for_refusal(&self) {
         self.eject_for(Cause::Refused);
     }
@@ -102,12 +102,12 @@ impl EndpointStats {
         self.eject_for(Cause::Outlier)
     }
 
-    /// Ejects it because enough other clients did; false as for [`Self::eject`].
+    /// Ejects the endpoint because enough other clients did; false as for [`Self::eject`].
     pub(crate) fn eject_by_peers(&self) -> bool {
         self.eject_for(Cause::Peers)
     }
 
-    /// Reports whether it is ejected for what this client saw itself, not for reports of other clients.
+    /// Reports whether the endpoint is ejected because of this client's own calls, not the reports of other clients.
     pub(crate) fn is_ejected_by_own_calls(&self) -> bool {
         let seen = self.load().mark();
         seen != EjectionMark::NONE && !seen.has(EjectionMark::BY_PEERS)
@@ -128,7 +128,7 @@ impl EndpointStats {
     pub(crate) fn relax(&self) {
         if self.load().mark() == EjectionMark::NONE && self.level.load(Relaxed) > 0 {
             let less = |level: u16| level.checked_sub(1);
-            // Refused only at 0, which is the target.
+            // The update fails only if the level is already 0.
             let _ = self.level.fetch_update(Relaxed, Relaxed, less);
         }
     }
@@ -149,8 +149,7 @@ impl EndpointStats {
         }
         let flags = match cause {
             Cause::Refused => 0,
-            // After a failed trial the first reason still holds; for reports of peers it is this client's own
-            // experience.
+            // After a failed trial the first reason still holds; an ejection by peers then counts as this client's own.
             Cause::Peers if seen != EjectionMark::NONE => {
                 seen.flags(EjectionMark::SOFT | EjectionMark::OUTLIER | EjectionMark::BY_PEERS)
             }

@@ -1,4 +1,4 @@
-//! Judges what the token may do, and whether DNS answers.
+//! Judges what the token may do, and whether DNS responds.
 
 use callboard_proto::api::acl::parse_timestamp;
 

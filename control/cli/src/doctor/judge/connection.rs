@@ -10,7 +10,7 @@ use crate::doctor::finding::{Findings, Part};
 use crate::doctor::server::{ServerFacts, reason};
 use crate::error::Failure;
 
-/// Clocks that differ by more seconds are worth a warning, and by more than this break certificates and tokens.
+/// The clock skews, in seconds, above which to warn, and above which certificates and tokens break.
 const CLOCK_WARNING: i64 = 5;
 const CLOCK_FAILED: i64 = 60;
 
@@ -60,7 +60,7 @@ fn remedy(error: &io::Error, address: &Address) -> String {
     }
 }
 
-/// Why a port that accepts connections does not answer requests.
+/// Why a port that accepts connections does not respond to requests.
 fn no_answer(server: &ServerFacts, failure: &Failure) -> (String, String) {
     let authority = server.address.authority();
     let cause = failure.causes.last().unwrap_or(&failure.text);

@@ -8,7 +8,7 @@ use crate::doctor::finding::{Findings, Part};
 use crate::doctor::node::NodeFacts;
 use crate::sight::Sight;
 
-/// From these percentages on, a resource is worth a warning, and nearly used up.
+/// The usage, in percent, from which a resource gets a warning, and from which it counts as nearly exhausted.
 const WARNING: u64 = 85;
 const FAILED: u64 = 95;
 
