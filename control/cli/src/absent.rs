@@ -16,7 +16,7 @@ const COMMANDS: [(&[&str], &str, &str); 12] = [
     (&["namespace"], ENTERPRISE, ""),
     (&["partition"], ENTERPRISE, ""),
     (&["license"], "no license is needed", ""),
-    (&["connect", "proxy"], "the built-in proxy is a program of its own", SIDECAR),
+    (&["connect", "proxy"], "the built-in proxy is a separate binary", SIDECAR),
     (&["connect", "expose"], "gateways are not supported", ""),
     (&["connect", "redirect-traffic"], "transparent proxies are not supported", SIDECAR),
     (&["snapshot", "agent"], ENTERPRISE, "run `callboard snapshot save` on a schedule"),

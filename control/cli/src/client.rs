@@ -70,7 +70,7 @@ pub(crate) struct ClientFlags {
     #[arg(long, value_name = "FILE", help_heading = HEADING)]
     ca_file: Option<PathBuf>,
     /// Directory with trusted CA certificates [env: CONSUL_CAPATH]
-    #[arg(long, value_name = "FOLDER", help_heading = HEADING)]
+    #[arg(long, value_name = "DIR", help_heading = HEADING)]
     ca_path: Option<PathBuf>,
     /// Client certificate, PEM [env: CONSUL_CLIENT_CERT]
     #[arg(long, value_name = "FILE", help_heading = HEADING)]

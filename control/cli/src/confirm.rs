@@ -95,7 +95,7 @@ fn ask(question: &str) -> Result<(), Failure> {
     let mut answer = String::new();
     write!(io::stderr(), "{} [y/N] ", printable_cell(question))
         .and_then(|()| io::stdin().lock().take(ANSWER_MAX).read_line(&mut answer))
-        .map_err(|error| Failure::caused_by(Kind::Failed, "reading the answer", &error))?;
+        .map_err(|error| Failure::caused_by(Kind::Failed, "reading the confirmation", &error))?;
     match answer.trim().to_lowercase().as_str() {
         "y" | "yes" => Ok(()),
         _ => Err(Failure::new(Kind::Failed, "cancelled; nothing was changed")),

@@ -33,6 +33,7 @@ enum DataDirCommand {
 #[derive(Debug, Args)]
 struct Folder {
     /// Path of the data directory
+    #[arg(value_name = "DIR")]
     folder: PathBuf,
 }
 
@@ -43,7 +44,7 @@ pub(crate) fn run(arguments: &DataDir) -> CommandResult {
     let result = match &arguments.command {
         DataDirCommand::Downgrade(_) => offline::downgrade(folder).map(|changed| match changed {
             true => "Converted the log for Callboard 0.3.0",
-            false => "Nothing to convert: Callboard 0.3.0 can use this folder",
+            false => "Nothing to convert: Callboard 0.3.0 can use this directory",
         }),
         DataDirCommand::Truncate { consent, .. } => {
             consent.require(&format!("Discard the log in {} from its first damage on?", folder.display()))?;
@@ -53,13 +54,14 @@ pub(crate) fn run(arguments: &DataDir) -> CommandResult {
             })
         }
     };
-    print_line(result.map_err(|error| Failure::caused_by(Kind::Failed, "Error changing the data folder", &error))?)?;
+    print_line(result.map_err(|error| Failure::caused_by(Kind::Failed, "Error changing the data directory", &error))?)?;
     Ok(0)
 }
 
 /// Requires the directory's owner, because the node could not read files that another user creates.
 fn check_owner(folder: &Path) -> Result<(), Failure> {
-    let missing = |error| Failure::caused_by(Kind::NotFound, format!("{} is no data folder", folder.display()), &error);
+    let missing =
+        |error| Failure::caused_by(Kind::NotFound, format!("{} is not a data directory", folder.display()), &error);
     let owner = std::fs::metadata(folder.join("lock")).map_err(missing)?.uid();
     if owner == rustix::process::geteuid().as_raw() {
         return Ok(());

@@ -122,7 +122,7 @@ enum Error {
     },
     #[error("signing the certificate")]
     Sign(#[from] rcgen::Error),
-    #[error("this folder already has {NUMBER_MAX} certificates of this kind; use another folder")]
+    #[error("this directory already has {NUMBER_MAX} certificates of this kind; use another directory")]
     Full,
 }
 

@@ -12,13 +12,13 @@ use crate::status::Peer;
 #[non_exhaustive]
 pub enum Error {
     /// Another process uses this directory. Nothing was changed.
-    #[error("data folder {path} is in use by another process")]
+    #[error("data directory {path} is in use by another process")]
     DataDirLocked {
         /// The directory.
         path: PathBuf,
     },
     /// The directory cannot be created, read or written.
-    #[error("data folder {path} cannot be used")]
+    #[error("data directory {path} cannot be used")]
     DataDir {
         /// The directory.
         path: PathBuf,
@@ -38,7 +38,7 @@ pub enum Error {
     /// Entries are damaged or missing, and there is no other voter that could send them again. None was removed.
     #[error(
         "log file {path} is damaged at byte {offset}, and no other server has the entries after {intact}; restore a \
-         snapshot into an empty data folder, or give those entries up with `callboard data-dir truncate`"
+         snapshot into an empty data directory, or give those entries up with `callboard data-dir truncate`"
     )]
     LogDamaged {
         /// The file.
@@ -61,7 +61,7 @@ pub enum Error {
         source: io::Error,
     },
     /// The directory belongs to another node. An identity must never continue on the history of another disk.
-    #[error("data folder {path} belongs to node {found:016x}, not {wanted:016x}")]
+    #[error("data directory {path} belongs to node {found:016x}, not {wanted:016x}")]
     NodeIdMismatch {
         /// The directory.
         path: PathBuf,
@@ -108,7 +108,7 @@ pub enum Error {
         leader: Option<Peer>,
     },
     /// No quorum of voters responds. Nothing was accepted.
-    #[error("no quorum of voters answers")]
+    #[error("no quorum of voters responds")]
     NoQuorum,
     /// The entry is longer than one entry may be. Nothing was accepted.
     #[error("an entry of {len} bytes exceeds the limit of {max}")]
@@ -127,7 +127,7 @@ pub enum Error {
         max: usize,
     },
     /// A membership change was refused. The members are unchanged.
-    #[error("membership change refused:  {reason}")]
+    #[error("membership change refused: {reason}")]
     Membership {
         /// The reason.
         reason: String,

@@ -76,7 +76,7 @@ mod tests {
         let mut contact = QuorumContact::new(LEASE, GRACE, start);
         assert!(!contact.is_lost(None, at(5000)), "a follower needs no quorum");
         assert_eq!(contact.next(), None);
-        assert!(!contact.is_lost(Some((1, None)), at(6000)), "a new leader waits for its first answer");
+        assert!(!contact.is_lost(Some((1, None)), at(6000)), "a new leader waits for its first response");
         assert_eq!(contact.next(), Some(at(6500)));
         assert!(!contact.is_lost(Some((1, Some(at(6100)))), at(6200)));
         assert!(!contact.is_lost(Some((1, Some(at(6100)))), at(6600)), "overdue");

@@ -397,11 +397,11 @@ impl Raft {
         {
             match dir.set_aside() {
                 Ok(folder) => {
-                    warn!(folder = %folder.display(), "moved the outdated log aside; the next start is that of a new node");
+                    warn!(folder = %folder.display(), "moved the outdated log aside; the node will start as a new one");
                 }
                 Err(error) => error!(
                     error = &error as &dyn std::error::Error,
-                    "moving the outdated log aside failed; delete the data folder"
+                    "moving the outdated log aside failed; delete the data directory"
                 ),
             }
         }

@@ -32,7 +32,7 @@ impl Raft {
         choose: impl FnOnce(u64, &[Peer]) -> Result<Vec<Peer>, String> + Send,
     ) -> Result<Vec<Peer>, Error> {
         if options.data_dir.is_none() {
-            return Err(Error::Recovery { reason: "there is no data folder".to_owned() });
+            return Err(Error::Recovery { reason: "there is not a data directory".to_owned() });
         }
         let opened = open(Arc::new(options), Box::new(machine)).await?;
         let log = opened.log.clone();
@@ -51,7 +51,7 @@ async fn rewrite(
     let known: Vec<Peer> =
         state.membership().nodes().map(|(id, node)| Peer { id: *id, address: node.addr.clone() }).collect();
     let Some(last) = state.last().filter(|_| !known.is_empty()) else {
-        return Err(Error::Recovery { reason: "the data folder belongs to no cluster".to_owned() });
+        return Err(Error::Recovery { reason: "the data directory belongs to no cluster".to_owned() });
     };
     let voters = choose(node_id, &known).map_err(|reason| Error::Recovery { reason })?;
     let ids: BTreeSet<u64> = voters.iter().map(|voter| voter.id).collect();

@@ -121,7 +121,7 @@ impl State {
         };
         if answers.len() != proposals.len() {
             return Err(io::Error::other(format!(
-                "the machine answered {} of {} entries",
+                "the machine returned results for {} of {} entries",
                 answers.len(),
                 proposals.len()
             )));

@@ -181,7 +181,7 @@ impl Package {
         write(&folder, self.name, program, 0o755)?;
         if !self.data.is_empty() {
             // An empty image has no program that could create it.
-            fs::create_dir_all(folder.join("data")).context("creating the data folder of the image")?;
+            fs::create_dir_all(folder.join("data")).context("creating the data directory of the image")?;
         }
         Ok(())
     }

@@ -1,6 +1,6 @@
 //! Calls a service as soon as the process knows an endpoint, and prints how long after its start this was.
 //!
-//! `cargo run --release --bin cold_start -- greeter FOLDER` caches the catalog in `FOLDER`. Run it once while the
+//! `cargo run --release --bin cold_start -- greeter DIR` caches the catalog in `DIR`. Run it once while the
 //! control node is running, and again after stopping the node: the second run uses the cache file.
 #![allow(clippy::print_stdout, reason = "an example prints what it does")]
 

@@ -45,10 +45,10 @@ pub struct ReadMeta {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum MetaError {
     /// There is no index, so no blocking query can follow this response.
-    #[error("the answer carries no {INDEX} header")]
+    #[error("the response carries no {INDEX} header")]
     NoIndex,
     /// The index is 0 or not a number.
-    #[error("the answer's {INDEX} header {0:?} is not a positive number")]
+    #[error("the response's {INDEX} header {0:?} is not a positive number")]
     BadIndex(String),
 }
 

@@ -137,7 +137,7 @@ impl Registering {
             match Responder::bind(reporter.clone(), (address.ip(), 0)).await {
                 Ok(bound) => (service, responder) = (service.probed_on(bound.port()), Some(bound)),
                 // Callers then know the load from the responses alone.
-                Err(error) => tracing::warn!(%error, "could not open a port for load probes; serving without"),
+                Err(error) => tracing::warn!(%error, "could not open a port for load probes; serving without them"),
             }
         }
         let mut router = router.layer(probes.flight.clone()).layer(ReportLoadLayer::new(reporter));

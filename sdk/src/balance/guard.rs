@@ -197,8 +197,8 @@ impl fmt::Display for NoEndpoint {
         if *known == 0 && *index == 0 {
             return write!(
                 f,
-                "no endpoint of {service} to call: no registry has answered yet (policy {policy}); \
-                 `Balancer::ready` waits for the first answer"
+                "no endpoint of {service} to call: no registry has responded yet (policy {policy}); \
+                 `Balancer::ready` waits for the first response"
             );
         }
         write!(

@@ -65,7 +65,7 @@ async fn check_health(stream: Box<dyn Io>, scheme: &str, authority: &str, servic
         while let Some(part) = body.data().await {
             let part = part.map_err(broken)?;
             if message.len() + part.len() > ANSWER_MAX {
-                return Err(Fault(format!("the answer is longer than {ANSWER_MAX} bytes")));
+                return Err(Fault(format!("the response is longer than {ANSWER_MAX} bytes")));
             }
             // h2 does not enlarge the window automatically, and the initial one exceeds the accepted size.
             message.extend_from_slice(&part);
@@ -73,7 +73,7 @@ async fn check_health(stream: Box<dyn Io>, scheme: &str, authority: &str, servic
         let trailers = body.trailers().await.map_err(broken)?;
         // A response without a message has its status among the headers.
         outcome(trailers.as_ref().unwrap_or(&head.headers))?;
-        decode(&message).ok_or_else(|| Fault::new("the answer is not a HealthCheckResponse"))
+        decode(&message).ok_or_else(|| Fault::new("the response is not a HealthCheckResponse"))
     };
     drive(connection, exchange).await
 }
@@ -83,7 +83,7 @@ fn outcome(headers: &HeaderMap) -> Result<(), Fault> {
     let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
     match text("grpc-status") {
         Some("0") => Ok(()),
-        None => Err(Fault::new("the answer has no grpc-status")),
+        None => Err(Fault::new("the response has no grpc-status")),
         Some(code) => {
             let message = text("grpc-message").unwrap_or_default();
             Err(Fault(format!("grpc-status {code}{}{message}", if message.is_empty() { "" } else { ": " })))

@@ -19,7 +19,7 @@ const PAUSE: Duration = Duration::from_millis(10);
 
 /// Responds to probes until it is dropped.
 #[derive(Debug)]
-#[must_use = "probes are answered only while this is held"]
+#[must_use = "probes are served only while this is held"]
 pub struct Responder {
     address: SocketAddr,
     _end: DropGuard,
@@ -68,7 +68,7 @@ async fn answer(socket: UdpSocket, reporter: LoadReporter) {
         let Some(Packet::Ask { nonce }) = Packet::read(&bytes[..len]) else { continue };
         let reply = Packet::Reply { nonce, load: reporter.load() };
         if let Err(error) = socket.send_to(&reply.bytes(), sender).await {
-            debug!(%error, "could not answer load probe");
+            debug!(%error, "could not respond to load probe");
         }
     }
 }

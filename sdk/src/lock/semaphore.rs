@@ -119,7 +119,7 @@ impl Semaphore {
                             debug!(
                                 prefix = self.prefix,
                                 error = chain(&error),
-                                "no response to taking a slot; reading"
+                                "no response to taking a slot; reading the semaphore"
                             );
                             // A new query does not wait for a change.
                             query = self.query(settings);

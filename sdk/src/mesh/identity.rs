@@ -71,7 +71,7 @@ impl Mesh {
             let state = renewal.current();
             if !state.is_known {
                 let cause =
-                    state.error.as_ref().map_or_else(|| "no answer in time".to_owned(), |error| chain(&**error));
+                    state.error.as_ref().map_or_else(|| "no response in time".to_owned(), |error| chain(&**error));
                 let doing = format!("getting the certificate of service {service}");
                 return Err(Error::Answer { doing, source: cause.into() });
             }

@@ -106,7 +106,7 @@ impl Intentions {
         if current.rules.is_some() {
             return Ok(Self { state });
         }
-        let cause = current.error.as_ref().map_or_else(|| "no answer in time".to_owned(), |error| chain(&**error));
+        let cause = current.error.as_ref().map_or_else(|| "no response in time".to_owned(), |error| chain(&**error));
         Err(Error::Answer { doing: format!("getting the intentions of service {service}"), source: cause.into() })
     }
 

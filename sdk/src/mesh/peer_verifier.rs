@@ -35,7 +35,7 @@ impl PeerVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<(), Error> {
-        let trust = self.credentials.trusted().ok_or_else(|| Error::General("no trusted authority yet".into()))?;
+        let trust = self.credentials.trusted().ok_or_else(|| Error::General("no trusted CA yet".into()))?;
         let algorithms = self.provider.signature_verification_algorithms.all;
         let parsed = ParsedCertificate::try_from(certificate)?;
         // Certificates of services are valid for both sides.

@@ -99,7 +99,7 @@ impl Api {
         self.transport.wait(&target, timeout).await
     }
 
-    /// Sends a blocking query, which the server may answer with a change stream.
+    /// Sends a blocking query, to which the server may respond with a change stream.
     pub(crate) async fn follow(&self, path: &str, options: &ReadOptions) -> Result<Followed, Error> {
         let wait = options.wait.unwrap_or(WAIT_DEFAULT).min(WAIT_MAX);
         // A server without streams responds when the wait is over.

@@ -288,8 +288,8 @@ impl SnapshotSource for ServiceState {
     fn missing(&self) -> Cause {
         let asked = self.began.elapsed();
         match &self.freshness.lock().error {
-            Some(error) => format!("no answer from the registry for {asked:.1?}: {}", chain(&**error)).into(),
-            None => format!("no answer from the registry, which was first asked {asked:.1?} ago").into(),
+            Some(error) => format!("no response from the registry for {asked:.1?}: {}", chain(&**error)).into(),
+            None => format!("no response from the registry, which was first asked {asked:.1?} ago").into(),
         }
     }
 }

@@ -25,7 +25,7 @@ pub(super) enum Reply {
 /// The reason, if there is no response.
 pub(super) async fn ask(host: &str, port: u16, name: &str) -> Result<Reply, String> {
     let exchange = tokio::time::timeout(ANSWER_MAX, exchange(host, port, name));
-    exchange.await.unwrap_or_else(|_| Err(format!("no answer within {}s", ANSWER_MAX.as_secs())))
+    exchange.await.unwrap_or_else(|_| Err(format!("no response within {}s", ANSWER_MAX.as_secs())))
 }
 
 async fn exchange(host: &str, port: u16, name: &str) -> Result<Reply, String> {
@@ -36,7 +36,7 @@ async fn exchange(host: &str, port: u16, name: &str) -> Result<Reply, String> {
     question.add_query(Query::query(Name::from_ascii(name).map_err(|error| error.to_string())?, RecordType::A));
     let bytes = question.to_vec().map_err(|error| error.to_string())?;
     let reply = send(server, &bytes).await.map_err(|error| error.to_string())?;
-    let reply = Message::from_vec(&reply).map_err(|error| format!("malformed answer: {error}"))?;
+    let reply = Message::from_vec(&reply).map_err(|error| format!("malformed response: {error}"))?;
     Ok(match reply.metadata.response_code {
         ResponseCode::NoError => Reply::Addresses(reply.answers.len()),
         code => Reply::Refused(code.to_string()),

@@ -83,7 +83,7 @@ async fn answer(flags: &ClientFlags) -> Result<Answer, Failure> {
     let answer = api.client.request_within(Method::GET, "/v1/status/leader", Bytes::new(), ANSWER_MAX).await?;
     let answer = success("reading the leader", answer)?;
     // Another program on this port may respond to every request.
-    let _: String = decode("this is no agent", &answer)?;
+    let _: String = decode("this is not an agent", &answer)?;
     let clock_ahead = answer.header("date").and_then(seconds).map(|theirs| ahead(theirs, sent, SystemTime::now()));
     Ok(Answer { clock_ahead, members: api.look(Target::new("/v1/agent/members")).await? })
 }

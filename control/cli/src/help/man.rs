@@ -10,6 +10,7 @@ use crate::error::{CommandResult, Failure, Kind};
 #[derive(Debug, Args)]
 pub(crate) struct Man {
     /// Directory; created if it does not exist
+    #[arg(value_name = "DIR")]
     folder: PathBuf,
 }
 

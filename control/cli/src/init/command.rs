@@ -28,7 +28,7 @@ pub(crate) struct Init {
     #[arg(long, default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=1825))]
     days: u32,
     /// Directory to create
-    #[arg(default_value = "cluster")]
+    #[arg(default_value = "cluster", value_name = "DIR")]
     folder: PathBuf,
 }
 
@@ -57,7 +57,7 @@ pub(crate) fn run(init: Init) -> CommandResult {
     check(&servers)?;
     if fs::symlink_metadata(&folder).is_ok() {
         let failure = Failure::new(Kind::Conflict, format!("{} exists", folder.display()));
-        return Err(failure.hint("name a new folder; the keys of a cluster are never overwritten"));
+        return Err(failure.hint("name a new directory; the keys of a cluster are never overwritten"));
     }
     let cluster = Cluster { servers, datacenter, days };
     let written = write(&folder, &cluster.files()?);
@@ -108,7 +108,7 @@ fn summary(folder: &Path, servers: &[Server]) -> String {
         "\
 Created {folder}, readable only by you:
 {parts}
-1. Copy the folder of each server to its host, and run there:
+1. Copy the directory of each server to its host, and run there:
      sudo sh {first}/install.sh
      sudo systemctl enable --now callboard
 2. When all servers run, in {folder}:

@@ -35,14 +35,14 @@ pub(super) async fn follow<T: DeserializeOwned>(
             match read(api, &target, index.as_deref()).await {
                 Ok((value, later)) => {
                     if index.replace(later).is_none() {
-                        print_note("The agent answers again");
+                        print_note("The agent responds again");
                     }
                     each(value)?;
                 }
                 Err(failure) if failure.kind == Kind::Denied => return Err(failure),
                 Err(failure) => {
                     if index.take().is_some() {
-                        print_error(&failure.hint("retrying until the agent answers; Ctrl-C stops"));
+                        print_error(&failure.hint("retrying until the agent responds; Ctrl-C stops"));
                     }
                 }
             }

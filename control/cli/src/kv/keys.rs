@@ -53,7 +53,7 @@ pub(crate) async fn put_if_unchanged(
 pub(crate) fn missing(key: &str, is_prefix: bool) -> Failure {
     let (text, hint) = match is_prefix {
         true => (format!("there is no key that begins with {key:?}"), "`callboard kv tree` shows the keys"),
-        false => (format!("there is no key {key:?}"), "a folder needs -recurse; `callboard kv tree` shows the keys"),
+        false => (format!("there is no key {key:?}"), "a directory needs -recurse; `callboard kv tree` shows the keys"),
     };
     Failure::new(Kind::NotFound, text).hint(hint)
 }

@@ -74,7 +74,7 @@ async fn plan(api: &Api, flags: &Move) -> Result<Vec<Step>, Failure> {
     let (from, to) = (without_leading_slash(&flags.key), without_leading_slash(&flags.other));
     if from.ends_with('/') != to.ends_with('/') {
         let failure = Failure::usage(format!("only one of {from:?} and {to:?} ends with a slash"));
-        return Err(failure.hint("name two keys, or two folders such as old/ and new/"));
+        return Err(failure.hint("name two keys, or two directories such as old/ and new/"));
     }
     if flags.recurse && to.starts_with(from) {
         let failure = Failure::usage(format!("{from:?} cannot be moved into itself"));

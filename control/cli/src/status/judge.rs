@@ -85,7 +85,7 @@ fn members(report: &mut Report, facts: &Facts) {
             report.add(
                 (Severity::Critical, Area::Cluster),
                 format!("{kind} {}", member.name),
-                format!("down, no answer at {}:{}", member.addr, member.port),
+                format!("down, no response at {}:{}", member.addr, member.port),
                 format!(
                     "start it, and open its port {} (TCP and UDP); if it is gone: callboard force-leave {}",
                     member.port, member.name
@@ -97,7 +97,7 @@ fn members(report: &mut Report, facts: &Facts) {
             if let Some(server) = known.filter(|server| !server.healthy && member.status == ALIVE) {
                 let text = match last.map(|last| last.saturating_sub(server.last_index)) {
                     Some(behind) if behind > 0 => format!("too slow: {behind} log entries behind the leader"),
-                    _ => "not healthy yet, or too slow to answer the leader".to_owned(),
+                    _ => "not healthy yet, or too slow to respond to the leader".to_owned(),
                 };
                 report.add(
                     (Severity::Warning, Area::Cluster),
@@ -220,7 +220,7 @@ fn certificates(report: &mut Report, facts: &Facts) {
     let roots = facts.roots.value().map(|roots| roots.roots.as_slice()).unwrap_or_default();
     let active = roots.iter().filter(|root| root.active).filter_map(|root| Certificate::from_pem(&root.root_cert));
     for root in active {
-        certificate(report, Area::Mesh, "authority of the service mesh", &root, facts.now);
+        certificate(report, Area::Mesh, "CA of the service mesh", &root, facts.now);
     }
     for (address, presented) in &facts.certificates {
         match presented {
@@ -296,7 +296,7 @@ mod tests {
         assert!(texts(&report).iter().any(|text| text == expect) && report.is_critical(), "{report:?}");
         let report = judge(&facts([1, 1, 4], "10.0.0.1:0"));
         let texts = texts(&report);
-        assert_eq!(texts[0], "server n2: down, no answer at 10.0.0.1:1");
+        assert_eq!(texts[0], "server n2: down, no response at 10.0.0.1:1");
         assert!(texts[1].contains("no further server may fail: 2 of 3"), "{texts:?}");
     }
 

@@ -95,7 +95,7 @@ async fn follow(api: &Api, top: &Top, mut reading: Reading, mut view: View) -> R
     loop {
         let (terminal, age) = (Terminal::of_stdout(), read_at.elapsed());
         let footer = match problem.as_deref().or((age > FRESH).then_some("waiting for the agent")) {
-            Some(problem) => terminal.paint(Tone::Bad, &format!("figures of {} s ago; {problem}", age.as_secs())),
+            Some(problem) => terminal.paint(Tone::Bad, &format!("metrics from {} s ago; {problem}", age.as_secs())),
             None => terminal.paint(Tone::Faint, KEYS),
         };
         view.lines = Display::height() - 1;

@@ -27,7 +27,7 @@ const META: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("meta");
 /// The first byte of every value.
 const VERSION: u8 = 1;
 
-const NOTE: &str = "The log of this data folder is in the files log-*. Keep this file: it stops Callboard 0.3.0, which \
+const NOTE: &str = "The log of this data directory is in the files log-*. Keep this file: it stops Callboard 0.3.0, which \
                     cannot read them.\nTo go back to 0.3.0, run `callboard data-dir downgrade` of the newer release.\n";
 /// No database is shorter than its first page.
 const DATABASE_MIN: u64 = 4096;
@@ -100,7 +100,7 @@ pub(super) fn migrate(folder: &Arc<dyn Folder>, segment_bytes: u64) -> io::Resul
     }
     drop((meta, read, database));
     leave_note(&**folder)?;
-    info!(folder = %folder.path().display(), "converted the log; `callboard data-dir downgrade` is the way back to 0.3.0");
+    info!(folder = %folder.path().display(), "converted the log; `callboard data-dir downgrade` converts it back for 0.3.0");
     Ok(())
 }
 

@@ -54,7 +54,7 @@ impl Inspected {
             }
             None => {
                 let reason = format!(
-                    "both {} are damaged or missing; empty the data folder, then let this server join its cluster again \
+                    "both {} are damaged or missing; empty the data directory, then let this server join its cluster again \
                      or restore a snapshot",
                     COPIES.join(" and ")
                 );

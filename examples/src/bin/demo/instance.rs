@@ -50,7 +50,7 @@ impl Behavior {
     pub(crate) fn words(self) -> &'static str {
         match self {
             Behavior::Works => "works",
-            Behavior::Fails => "answers 500",
+            Behavior::Fails => "returns 500",
             Behavior::Hangs => "hangs",
         }
     }

@@ -112,7 +112,7 @@ impl Caller {
 
 fn who(answer: &Response<()>) -> Result<String, Error> {
     if !answer.status().is_success() {
-        return Err(format!("answered {}", answer.status()).into());
+        return Err(format!("responded with {}", answer.status()).into());
     }
     let header = answer.headers().get(HEADER).ok_or("the response does not contain the id of the instance")?;
     Ok(header.to_str()?.to_owned())

@@ -80,8 +80,8 @@ impl Meter {
 async fn ask(id: &str, client: &mut Plain, method: Method, path: &str) -> Result<bytes::Bytes, Error> {
     match timeout(RESPONSE_LIMIT, client.send(method, path)).await {
         Ok(Ok((head, body))) if head.status().is_success() => Ok(body),
-        Ok(Ok((head, _))) => Err(format!("{id} answered {path} with {}", head.status()).into()),
+        Ok(Ok((head, _))) => Err(format!("{id} responded to {path} with {}", head.status()).into()),
         Ok(Err(error)) => Err(format!("asking {id} for {path} failed: {error}").into()),
-        Err(_) => Err(format!("{id} did not answer {path} within {RESPONSE_LIMIT:?}").into()),
+        Err(_) => Err(format!("{id} did not respond to {path} within {RESPONSE_LIMIT:?}").into()),
     }
 }

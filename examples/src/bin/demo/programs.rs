@@ -36,7 +36,7 @@ impl Programs {
 /// they must already be there.
 pub(crate) fn build() -> Result<Programs, Error> {
     let own = std::env::current_exe()?;
-    let folder = own.parent().ok_or("the folder of this program is unknown")?.to_path_buf();
+    let folder = own.parent().ok_or("the directory of this binary is unknown")?.to_path_buf();
     let programs = Programs { folder };
     if let Some(cargo) = std::env::var_os("CARGO") {
         build_with(Path::new(&cargo), &programs.folder)?;

@@ -68,11 +68,11 @@ fn dns(findings: &mut Findings, node: &NodeFacts) {
         None => findings.skipped(Part::Dns, "the node has no DNS server, or is reached over a Unix socket"),
         Some((port, Err(reason))) => findings.failed(
             Part::Dns,
-            format!("the DNS server on port {port} does not answer: {reason}"),
+            format!("the DNS server on port {port} does not respond: {reason}"),
             "open the port (UDP and TCP); a server that listens only on loopback needs addresses.dns or client_addr",
         ),
         Some((port, Ok(Reply::Addresses(count)))) if *count > 0 => {
-            findings.ok(Part::Dns, format!("the DNS server on port {port} answers for {name}"));
+            findings.ok(Part::Dns, format!("the DNS server on port {port} resolves {name}"));
         }
         Some((port, Ok(reply))) => {
             let answer = match reply {
@@ -81,7 +81,7 @@ fn dns(findings: &mut Findings, node: &NodeFacts) {
             };
             findings.failed(
                 Part::Dns,
-                format!("the DNS server on port {port} answers {name} with: {answer}"),
+                format!("the DNS server on port {port} responds to {name} with: {answer}"),
                 "DNS reads with the node's default token, which needs node:read and service:read: \
                  callboard acl set-agent-token default TOKEN",
             );

@@ -36,7 +36,7 @@ fn port(findings: &mut Findings, server: &ServerFacts, source: &str) {
             findings.failed(Part::Connection, format!("{place}: {}", reason(error)), remedy);
         }
         (Ok(time), Some(Ok(_))) => {
-            findings.ok(Part::Connection, format!("{place} answers; connecting took {} ms", time.as_millis()));
+            findings.ok(Part::Connection, format!("{place} responds; connecting took {} ms", time.as_millis()));
         }
         (Ok(_), Some(Err(failure))) => {
             let (text, remedy) = no_answer(server, failure);
@@ -66,16 +66,16 @@ fn no_answer(server: &ServerFacts, failure: &Failure) -> (String, String) {
     let cause = failure.causes.last().unwrap_or(&failure.text);
     match (server.address.is_https(), &server.certificate) {
         (false, Some(Ok(_))) => {
-            ("expects TLS".to_owned(), format!("use https://{authority}, with -ca-file for a private authority"))
+            ("expects TLS".to_owned(), format!("use https://{authority}, with -ca-file for a private CA"))
         }
-        (true, Some(Err(_))) => (format!("does not answer over TLS: {cause}"), format!("use http://{authority}")),
+        (true, Some(Err(_))) => (format!("does not respond over TLS: {cause}"), format!("use http://{authority}")),
         (true, Some(Ok(_))) if cause.contains("CertificateRequired") => (
             "demands a certificate of its clients".to_owned(),
             "set -client-cert and -client-key; `callboard tls cert create -cli` makes them".to_owned(),
         ),
         (true, Some(Ok(_))) => (format!("has no acceptable certificate: {cause}"), "see TLS below".to_owned()),
         _ => (
-            format!("does not answer: {cause}"),
+            format!("does not respond: {cause}"),
             "another program may use this port, or the agent hangs: look at its log".to_owned(),
         ),
     }
@@ -105,8 +105,8 @@ fn certificate(findings: &mut Findings, server: &ServerFacts, now: i64) {
     if cause.contains("UnknownIssuer") {
         findings.failed(
             Part::Tls,
-            format!("the authority that signed the certificate of {authority} is not trusted"),
-            "set -ca-file or CONSUL_CACERT to the file of the authority",
+            format!("the CA that signed the certificate of {authority} is not trusted"),
+            "set -ca-file or CONSUL_CACERT to the file of the CA",
         );
     } else if cause.contains("not valid for name") {
         findings.failed(

@@ -77,7 +77,7 @@ fn instance(findings: &mut Findings, instance: &Instance) {
             return findings.failed(Part::Service, format!("{label}: {}", reason(error)), remedy(error));
         }
         None if entry.service.port == 0 => findings.skipped(Part::Service, format!("{label}: it has no port")),
-        None => findings.skipped(Part::Service, format!("{label}: not tried, because there are so many")),
+        None => findings.skipped(Part::Service, format!("{label}: not tried, because there are too many instances")),
         Some(Ok(())) => {}
     }
     if entry.status() == AggregatedStatus::Maintenance {

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Installs the files of this folder on a new server. Replaced files are kept as NAME.~1~.
+# Installs the files of this directory on a new server. Replaced files are kept as NAME.~1~.
 set -eu
 cd "$(dirname "$0")"
 fail() {
