@@ -22,16 +22,18 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
 pub use clock::Clock;
-pub use ejection::{Ejection, EjectionState};
+pub use ejection::Ejection;
 pub use latency::Latency;
 pub use load::{EndpointLoad, Load, Report};
 pub(crate) use load_table::{LoadTable, NO_CELL};
 pub use outlier::Outliers;
 pub(crate) use outlier::find_outliers;
 pub(crate) use probe_pool::Offer;
-pub use probe_pool::ProbePool;
 pub use stats::{EndpointKey, EndpointStats, Outcome};
-pub use tally::Tally;
+
+// Internals, public for programs written for earlier releases.
+#[doc(hidden)]
+pub use self::{ejection::EjectionState, probe_pool::ProbePool, tally::Tally};
 
 #[doc(hidden)]
 #[allow(deprecated)]

@@ -90,15 +90,18 @@ pub mod http {
     #[cfg(feature = "tls")]
     pub use crate::net::Tls;
     pub use crate::net::{
-        Address, Chunk, ConnectError, Dialer, Memory, MemoryListener, Pool, PoolSettings, Protocol, ReplayBody,
-        RequestBody, TlsOptions, UpgradedStream, UploadStalled, memory,
+        Address, ConnectError, Dialer, Memory, MemoryListener, PoolSettings, Protocol, RequestBody, TlsOptions,
+        UploadStalled, memory,
     };
     pub use crate::registry::{ApiResponse, StreamedResponse};
 
     // Internals, public for the other crates of this workspace and for programs written for earlier releases.
     #[doc(hidden)]
     pub use crate::{
-        net::{Bounds, PooledConnection, SendError, discard, find_header, has_header, poll_write_joined},
+        net::{
+            Bounds, Chunk, Pool, PooledConnection, ReplayBody, SendError, UpgradedStream, discard, find_header,
+            has_header, poll_write_joined,
+        },
         registry::{Transport, TransportSettings},
     };
 }

@@ -55,6 +55,7 @@ mod update;
 mod zone;
 
 pub use balancer::Balancer;
+#[doc(hidden)]
 pub use counter::PickCounter;
 pub use endpoint_set::EndpointSet;
 pub use guard::{NoEndpoint, PickGuard};

@@ -16,4 +16,5 @@ pub use members::Members;
 pub use snapshot::Snapshot;
 
 pub use crate::watch::fixed_catalog::Catalog;
+#[doc(hidden)]
 pub use crate::watch::last_good_file::{LastGood, Store, StoreError};

@@ -334,6 +334,7 @@ impl Snapshot {
     }
 
     /// Returns the UDP port for probes by position, 0 for none; empty when no endpoint has one.
+    #[doc(hidden)]
     #[inline]
     #[must_use]
     pub fn probe_ports(&self) -> &[u16] {
@@ -347,6 +348,7 @@ impl Snapshot {
     }
 
     /// Returns the probe results of the service; passed on from snapshot to snapshot.
+    #[doc(hidden)]
     #[inline]
     #[must_use]
     pub fn probe_pool(&self) -> &Arc<ProbePool> {
@@ -354,6 +356,7 @@ impl Snapshot {
     }
 
     /// Returns the ejection state of the service; passed on from snapshot to snapshot.
+    #[doc(hidden)]
     #[inline]
     #[must_use]
     pub fn ejections(&self) -> &Arc<EjectionState> {

@@ -46,6 +46,7 @@ impl Ejection {
     /// Returns the duration in milliseconds of the `level`-th ejection in a row (levels start at 1): the base doubled
     /// per level, capped, less up to a quarter by `random`, so that clients that ejected an endpoint together do not
     /// return to it together.
+    #[doc(hidden)]
     #[must_use]
     pub fn pause(&self, level: u32, random: u32) -> u64 {
         pause(self.pause_base, self.pause_max, level, random)
@@ -80,6 +81,7 @@ impl Ejection {
     }
 
     /// Returns how long, in milliseconds, the trial request after an ejection may take before another one is allowed.
+    #[doc(hidden)]
     #[must_use]
     pub fn trial(&self) -> u64 {
         millis(self.pause_base).max(1)

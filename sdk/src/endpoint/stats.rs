@@ -208,6 +208,7 @@ impl EndpointStats {
     }
 
     /// Takes the counts since they were last taken; outlier detection does so once per interval.
+    #[doc(hidden)]
     #[must_use]
     pub fn take_tally(&self) -> Tally {
         // Read first: in a large service most endpoints were not called, and their cache lines can stay shared.

@@ -23,6 +23,7 @@ pub use delivery::Undelivered;
 pub(crate) use delivery::{end_hop, is_broken};
 pub use layer::{ReportLoad, ReportLoadLayer, ReportedBody};
 pub use reporter::{LoadReporter, Serving};
+pub use responder::Responder;
 
 // Internals, public for the other crates of this workspace and for programs written for earlier releases.
 #[doc(hidden)]
@@ -32,7 +33,6 @@ pub use self::{
     header::{LOAD_HEADER, read, write},
     packet::{PACKET_LEN, Packet},
     prober::{Prober, ProberSettings},
-    responder::Responder,
     schedule::{ProbeBudget, Schedule},
 };
 
