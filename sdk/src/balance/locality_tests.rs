@@ -30,11 +30,11 @@ fn in_panic_mode_critical_endpoints_are_called_but_drained_ones_never() {
         let mut known: Vec<Endpoint> = (0..5).map(|n| row(n).with_health(health(n))).collect();
         known.push(row(5).weighted(0, 0));
         let (_clock, snapshot) = snapshot(known);
-        let balancer = Balancer::new(panicking(policy.clone()), Arc::clone(&snapshot));
+        let balancer = Balancer::with_seed(panicking(policy.clone()), Arc::clone(&snapshot), 1);
         assert_eq!(counts(&balancer, 500).len(), 5, "{policy:?}");
-        let by_default = Balancer::new(policy.clone(), Arc::clone(&snapshot));
+        let by_default = Balancer::with_seed(policy.clone(), Arc::clone(&snapshot), 1);
         assert_eq!(counts(&by_default, 500).len(), 2, "{policy:?}");
-        let half = Balancer::new(BalancerSettings::new(policy).panic_threshold(40), snapshot);
+        let half = Balancer::with_seed(BalancerSettings::new(policy).panic_threshold(40), snapshot, 1);
         assert_eq!(counts(&half, 500).len(), 2, "two of five are not below 40 %");
     }
 }
@@ -43,7 +43,7 @@ fn in_panic_mode_critical_endpoints_are_called_but_drained_ones_never() {
 fn a_critical_endpoint_whose_calls_fail_stays_out_in_panic_mode() {
     let known = (0..4).map(|n| row(n).with_health(if n < 3 { Health::Critical } else { Health::Passing }));
     let (_clock, snapshot) = snapshot(known);
-    let balancer = Balancer::new(panicking(Policy::RoundRobin), Arc::clone(&snapshot));
+    let balancer = Balancer::with_seed(panicking(Policy::RoundRobin), Arc::clone(&snapshot), 1);
     let stats = |n: usize| snapshot.find(row(n).id(), "").unwrap().stats();
     (0..5).for_each(|_| stats(0).record(Outcome::Failed));
     stats(1).record(Outcome::ConnectFailed);
@@ -55,7 +55,7 @@ fn a_critical_endpoint_whose_calls_fail_stays_out_in_panic_mode() {
 fn panic_mode_ignores_soft_ejections_but_not_refused_connections() {
     for policy in policies() {
         let (_clock, snapshot) = snapshot(rows(10));
-        let balancer = Balancer::new(panicking(policy.clone()), Arc::clone(&snapshot));
+        let balancer = Balancer::with_seed(panicking(policy.clone()), Arc::clone(&snapshot), 1);
         let stats = |n: usize| snapshot.find(row(n).id(), "").unwrap().stats();
         (0..3).for_each(|n| (0..5).for_each(|_| stats(n).record(Outcome::Failed)));
         (3..5).for_each(|n| stats(n).record(Outcome::ConnectFailed));
@@ -70,7 +70,7 @@ fn panic_mode_ignores_soft_ejections_but_not_refused_connections() {
 #[test]
 fn the_error_counts_endpoints_in_panic_mode_correctly() {
     let (_clock, snapshot) = snapshot((0..2).map(|n| row(n).with_health(Health::Critical)));
-    let balancer = Balancer::new(panicking(Policy::RoundRobin), Arc::clone(&snapshot));
+    let balancer = Balancer::with_seed(panicking(Policy::RoundRobin), Arc::clone(&snapshot), 1);
     let tried: Vec<_> = snapshot.members().iter().map(|member| member.stats().key()).collect();
     assert!(balancer.pick(&PickRequest::any().without(&tried[..1])).is_ok());
     let error = balancer.pick(&PickRequest::any().without(&tried)).unwrap_err();
@@ -100,7 +100,8 @@ fn a_key_comes_to_a_new_endpoint_once_and_for_all_clients() {
     let started = |n: usize| if n == 0 { Clock::MANUAL_EPOCH } else { 1_600_000_000 };
     let (clock, snapshot) = snapshot((0..10).map(|n| row(n).started_at(started(n))));
     let settings = || BalancerSettings::new(Policy::RING_HASH).slow_start(SlowStart::default());
-    let (one, two) = (Balancer::new(settings(), Arc::clone(&snapshot)), Balancer::new(settings(), snapshot));
+    let (one, two) =
+        (Balancer::with_seed(settings(), Arc::clone(&snapshot), 1), Balancer::with_seed(settings(), snapshot, 2));
     let owner = |b: &Balancer, key: u64| {
         b.choose(&PickRequest::key(&key.to_le_bytes()), |m| m.endpoint().id().to_owned()).unwrap()
     };
@@ -183,11 +184,11 @@ fn a_busier_zone_gives_calls_away_and_takes_them_back() {
 #[test]
 fn a_hedge_may_prefer_another_zone() {
     let (_clock, snapshot) = snapshot(zoned(&[("a", 3), ("b", 3)]));
-    let balancer = Balancer::new(BalancerSettings::new(Policy::Random).zone("a"), Arc::clone(&snapshot));
+    let balancer = Balancer::with_seed(BalancerSettings::new(Policy::Random).zone("a"), Arc::clone(&snapshot), 1);
     for _ in 0..200 {
         assert_eq!(balancer.pick(&PickRequest::any().prefer_other_zone()).unwrap().endpoint().zone(), Some("b"));
     }
-    let plain = Balancer::new(Policy::Random, snapshot);
+    let plain = Balancer::with_seed(Policy::Random, snapshot, 1);
     assert!(plain.pick(&PickRequest::any().prefer_other_zone()).is_ok());
 }
 
@@ -206,7 +207,7 @@ fn a_zone_may_have_a_policy_of_its_own() {
     assert_eq!(counted.len(), 5, "all of a, the last of b");
     assert!((share(&counted, [7]) - 0.5).abs() < 0.03);
     let own = BalancerSettings::new(Policy::RoundRobin).zone("b").zone_policy("b", last);
-    assert_eq!(counts(&Balancer::new(own, snapshot), 100).len(), 1);
+    assert_eq!(counts(&Balancer::with_seed(own, snapshot, 1), 100).len(), 1);
 }
 
 #[test]
@@ -223,7 +224,8 @@ fn a_client_keeps_to_its_subset_and_clients_spread_evenly() {
     let (_clock, snapshot) = snapshot(rows(20));
     let mut connections: BTreeMap<String, usize> = BTreeMap::new();
     for ordinal in 0..40 {
-        let balancer = Balancer::new(BalancerSettings::new(Policy::RoundRobin).subset(5), Arc::clone(&snapshot));
+        let balancer =
+            Balancer::with_seed(BalancerSettings::new(Policy::RoundRobin).subset(5), Arc::clone(&snapshot), 1);
         assert_eq!(counts(&balancer, 100).len(), 5, "before the ordinal is known too");
         balancer.set_ordinal(Ordinal { ordinal, clients: 40 });
         let own = counts(&balancer, 100);
@@ -236,7 +238,7 @@ fn a_client_keeps_to_its_subset_and_clients_spread_evenly() {
 #[test]
 fn a_subset_keeps_its_endpoints_while_they_are_unhealthy_unless_all_are() {
     let (_clock, first) = snapshot(rows(20));
-    let balancer = Balancer::new(BalancerSettings::new(Policy::RoundRobin).subset(4), Arc::clone(&first));
+    let balancer = Balancer::with_seed(BalancerSettings::new(Policy::RoundRobin).subset(4), Arc::clone(&first), 1);
     balancer.set_ordinal(Ordinal { ordinal: 3, clients: 10 });
     let own = counts(&balancer, 100);
     let sick = |ids: &[&String]| {
@@ -260,9 +262,9 @@ fn a_filter_excludes_endpoints() {
     let tagged = |n: usize| row(n).tagged(vec![if n < 2 { "v1" } else { "v2" }.to_owned()]);
     let (_clock, snapshot) = snapshot((0..6).map(tagged));
     let settings = BalancerSettings::new(Policy::LEAST_REQUEST).only("v1", |endpoint| endpoint.tags() == ["v1"]);
-    let balancer = Balancer::new(settings, Arc::clone(&snapshot));
+    let balancer = Balancer::with_seed(settings, Arc::clone(&snapshot), 1);
     assert_eq!(counts(&balancer, 100).len(), 2);
-    let none = Balancer::new(BalancerSettings::default().only("v9", |_| false), snapshot);
+    let none = Balancer::with_seed(BalancerSettings::default().only("v9", |_| false), snapshot, 1);
     assert_eq!(none.pick(&PickRequest::any()).unwrap_err().known, 6);
 }
 

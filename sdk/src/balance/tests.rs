@@ -141,8 +141,8 @@ proptest! {
         let gone = gone.index(len);
         let (_clock, whole) = snapshot(rows(len));
         let (_clock, less) = snapshot(rows(len).into_iter().filter(|r| *r != row(gone)));
-        let before = Balancer::new(Policy::RING_HASH, whole);
-        let after = Balancer::new(Policy::RING_HASH, less);
+        let before = Balancer::with_seed(Policy::RING_HASH, whole, 1);
+        let after = Balancer::with_seed(Policy::RING_HASH, less, 1);
         for number in 0..2000u64 {
             let ask = PickRequest::key(&number.to_le_bytes());
             let owner = |b: &Balancer| b.choose(&ask, |m| m.endpoint().id().to_owned()).unwrap();
@@ -155,7 +155,7 @@ proptest! {
 #[test]
 fn round_robin_visits_every_endpoint_and_continues_after_an_update() {
     let (_clock, first) = snapshot(rows(7));
-    let balancer = Balancer::new(Policy::RoundRobin, first);
+    let balancer = Balancer::with_seed(Policy::RoundRobin, first, 1);
     assert!(counts(&balancer, 70).values().all(|count| *count == 10));
     // Each update in between, with the same set, must not start the round again.
     let mut seen = BTreeSet::new();
@@ -169,7 +169,7 @@ fn round_robin_visits_every_endpoint_and_continues_after_an_update() {
 #[test]
 fn round_robin_does_not_double_the_load_of_a_dead_endpoints_neighbour() {
     let (_clock, snapshot) = snapshot(rows(4));
-    let balancer = Balancer::new(Policy::RoundRobin, snapshot);
+    let balancer = Balancer::with_seed(Policy::RoundRobin, snapshot, 1);
     balancer.pick(&PickRequest::any()).unwrap().finish(Outcome::ConnectFailed);
     let counts = counts(&balancer, 300);
     assert_eq!(counts.len(), 3);
@@ -212,7 +212,7 @@ fn random_and_weighted_random_meet_their_shares() {
 fn least_request_goes_where_the_fewest_are() {
     for scan_max in [0, 12] {
         let (_clock, snapshot) = snapshot(rows(8));
-        let balancer = Balancer::new(Policy::LeastRequest { scan_max }, snapshot);
+        let balancer = Balancer::with_seed(Policy::LeastRequest { scan_max }, snapshot, 1);
         let held: Vec<PickGuard> = (0..800).map(|_| balancer.pick(&PickRequest::any()).unwrap()).collect();
         let most = |b: &Balancer| {
             let loads = b.snapshot().members().iter().map(|m| m.stats().in_flight()).max();
@@ -230,7 +230,7 @@ fn least_request_counts_by_weight() {
     for scan_max in [0, 12] {
         let rows = [row(1).weighted(1, 1), row(2).weighted(3, 1)];
         let (_clock, snapshot) = snapshot(rows);
-        let balancer = Balancer::new(Policy::LeastRequest { scan_max }, Arc::clone(&snapshot));
+        let balancer = Balancer::with_seed(Policy::LeastRequest { scan_max }, Arc::clone(&snapshot), 1);
         let _held: Vec<PickGuard> = (0..400).map(|_| balancer.pick(&PickRequest::any()).unwrap()).collect();
         let loads: Vec<u64> = snapshot.members().iter().map(|m| m.stats().in_flight()).collect();
         assert!(loads[0].abs_diff(100) <= 2 && loads[1].abs_diff(300) <= 2, "{loads:?}");
@@ -305,7 +305,7 @@ fn ties_do_not_all_go_to_the_first() {
 fn a_refused_connection_ejects_and_a_trial_request_restores() {
     for policy in policies() {
         let (clock, snapshot) = snapshot(rows(3));
-        let balancer = Balancer::new(policy, Arc::clone(&snapshot));
+        let balancer = Balancer::with_seed(policy, Arc::clone(&snapshot), 1);
         let bad = snapshot.members().get(1).unwrap();
         bad.stats().record(Outcome::ConnectFailed);
         let calls = |picks| counts(&balancer, picks).get(row(1).id()).copied().unwrap_or(0);
@@ -321,7 +321,7 @@ fn a_refused_connection_ejects_and_a_trial_request_restores() {
 fn ejections_do_not_count_when_all_endpoints_are_ejected() {
     for policy in policies() {
         let (_clock, snapshot) = snapshot(rows(3));
-        let balancer = Balancer::new(policy, Arc::clone(&snapshot));
+        let balancer = Balancer::with_seed(policy, Arc::clone(&snapshot), 1);
         for member in snapshot.members() {
             member.stats().record(Outcome::ConnectFailed);
         }
@@ -335,7 +335,7 @@ fn ejections_do_not_count_when_all_endpoints_are_ejected() {
 #[test]
 fn a_guard_dropped_in_a_panic_does_not_count_against_the_endpoint() {
     let (_clock, snapshot) = snapshot(rows(1));
-    let balancer = Balancer::new(Policy::RoundRobin, Arc::clone(&snapshot));
+    let balancer = Balancer::with_seed(Policy::RoundRobin, Arc::clone(&snapshot), 1);
     let caller = balancer;
     let outcome = std::panic::catch_unwind(std::panic::AssertUnwindSafe(move || {
         let _picked = caller.pick(&PickRequest::any()).unwrap();
@@ -351,7 +351,7 @@ fn a_guard_dropped_in_a_panic_does_not_count_against_the_endpoint() {
 fn an_older_snapshot_is_not_taken() {
     let (_clock, first) = snapshot(rows(1));
     let second = Arc::new(first.next(rows(2), 9));
-    let balancer = Balancer::new(Policy::RoundRobin, second);
+    let balancer = Balancer::with_seed(Policy::RoundRobin, second, 1);
     assert!(!balancer.publish(first));
     assert_eq!(balancer.snapshot().index(), 9);
 }
@@ -359,7 +359,7 @@ fn an_older_snapshot_is_not_taken() {
 #[test]
 fn every_thread_walks_whole_rounds() {
     let (_clock, snapshot) = snapshot(rows(7));
-    let balancer = Balancer::new(Policy::RoundRobin, Arc::clone(&snapshot));
+    let balancer = Balancer::with_seed(Policy::RoundRobin, Arc::clone(&snapshot), 1);
     // No counter loses a turn to another thread, so whole rounds in each thread are whole rounds in all.
     thread::scope(|scope| {
         for _ in 0..4 {
@@ -379,7 +379,7 @@ fn an_application_may_bring_its_picker() {
         }
     }
     let (_clock, snapshot) = snapshot(rows(3));
-    let balancer = Balancer::new(Policy::custom("last", |_| Last), snapshot);
+    let balancer = Balancer::with_seed(Policy::custom("last", |_| Last), snapshot, 1);
     assert_eq!(balancer.pick(&PickRequest::any()).unwrap().endpoint().id(), "web-002");
 }
 
@@ -395,7 +395,7 @@ fn a_custom_picker_sees_the_whole_request() {
         }
     }
     let (_clock, snapshot) = snapshot(rows(8));
-    let balancer = Balancer::new(Policy::custom("tells", |_| Tells), snapshot);
+    let balancer = Balancer::with_seed(Policy::custom("tells", |_| Tells), snapshot, 1);
     let seen = |ask: PickRequest<'_>| balancer.choose(&ask, |member| member.endpoint().id().to_owned()).unwrap();
     let tried = [balancer.pick(&PickRequest::any()).unwrap().key()];
     assert_eq!(seen(PickRequest::hash(1)), "web-002");
@@ -427,7 +427,7 @@ fn a_snapshot_of_another_succession_is_accepted() {
         small = Arc::new(small.changed([row(0)], &[], 3));
     }
     for policy in policies {
-        let balancer = Balancer::new(policy, Arc::clone(&large));
+        let balancer = Balancer::with_seed(policy, Arc::clone(&large), 1);
         assert!(balancer.publish(Arc::clone(&larger)) && balancer.publish(Arc::clone(&small)));
         let seen: BTreeSet<_> = (0..100)
             .map(|n| balancer.pick(&PickRequest::hash(hash::mix(n))).unwrap().endpoint().id().to_owned())
@@ -445,7 +445,7 @@ fn a_position_out_of_range_is_no_endpoint() {
         }
     }
     let (_clock, snapshot) = snapshot(rows(3));
-    let balancer = Balancer::new(Policy::custom("beyond", |_| Beyond), snapshot);
+    let balancer = Balancer::with_seed(Policy::custom("beyond", |_| Beyond), snapshot, 1);
     assert_eq!(balancer.pick(&PickRequest::any()).unwrap_err().policy, "beyond");
 }
 

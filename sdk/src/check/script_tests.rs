@@ -112,7 +112,7 @@ async fn a_child_left_behind_does_not_hold_up_the_result() {
     // Open both ends at the same time, so that neither opening nor reading waits: the child reads until this one
     // closes.
     let held = File::options().read(true).write(true).open(&path).unwrap();
-    let script = format!("echo started; (read line <{path}) & exit 0");
+    let script = format!("echo started; exec 3<{path}; (read line <&3) & exit 0");
     is(sh(&script, Duration::from_secs(1000)).await, Passing, "started\n");
     drop(held);
 }
