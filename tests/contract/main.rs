@@ -6,6 +6,7 @@
 //! several hosts. `mesh` connects services by TLS, and `envoy` does so with Envoy on one side.
 
 mod catalog;
+mod client;
 mod consul_agent;
 mod envoy;
 mod hosts;
