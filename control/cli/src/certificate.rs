@@ -1,4 +1,4 @@
-//! What an operator must know of a certificate: its names, and when it ends.
+//! The names and the expiry of a certificate, for reports.
 
 use callboard::config::ClientBuilder;
 use callboard::http::Address;
@@ -62,7 +62,7 @@ impl Certificate {
         }
     }
 
-    /// The day on which it ends, and how far away that is.
+    /// Formats the expiry date and its distance from now.
     pub(crate) fn end(&self, now: i64) -> String {
         let day = OffsetDateTime::from_unix_timestamp(self.not_after).map(|end| end.date().to_string());
         let day = day.unwrap_or_default();
@@ -93,7 +93,7 @@ fn name(name: &GeneralName<'_>) -> Option<String> {
 pub(crate) async fn presented(settings: &ClientBuilder, server: &Address) -> Result<Certificate, String> {
     let handshake = settings.presented_certificates(server);
     let chain = tokio::time::timeout(std::time::Duration::from_secs(5), handshake).await;
-    let chain = chain.map_err(|_| "no answer within 5s".to_owned())?.map_err(|error| error.to_string())?;
+    let chain = chain.map_err(|_| "no response within 5s".to_owned())?.map_err(|error| error.to_string())?;
     let own = chain.first().and_then(|der| Certificate::from_der(der));
     own.ok_or_else(|| "the server presents no readable certificate".to_owned())
 }

@@ -3,7 +3,7 @@
 //! - A key becomes 64 bits by XXH3-64 with seed 0 over its bytes: [`super::PickRequest::key`].
 //! - The ketama ring is a ring of 32 bits; a key is looked up by the *low* 32 bits of its hash. To agree with nginx's
 //!   `hash … consistent`, hash the key by [`crc32`] instead of XXH3.
-//! - CRC-32 is the one of IEEE 802.3: reflected, polynomial 0xEDB88320, all ones before and after.
+//! - CRC-32 follows IEEE 802.3: reflected, polynomial 0xEDB88320, all ones before and after.
 //! - Envoy hashes keys, points of its ring and places of its Maglev table by [`xx64`].
 //! - Bits are mixed by the finaliser of SplitMix64 (Steele, Lea, Flood 2014, constants of Stafford's Mix13).
 //!
@@ -34,7 +34,7 @@ pub(crate) fn xx64_seeded(bytes: &[u8], seed: u64) -> u64 {
 /// Hashes a key as nginx's ketama does: CRC-32 in the low half.
 #[must_use]
 pub fn crc32(bytes: &[u8]) -> u32 {
-    !update(!0, bytes)
+    crc32fast::hash(bytes)
 }
 
 /// Scrambles 64 bits; a bijection.
@@ -64,17 +64,17 @@ pub(crate) fn outdraws(own: (u64, u32), other: (u64, u32)) -> bool {
     cost(own.0) * u128::from(other.1) < cost(other.0) * u128::from(own.1)
 }
 
-/// Bits after the point of [`log2`].
+/// The number of fractional bits in the result of [`log2`].
 pub(crate) const LOG2_BITS: u32 = 32;
-/// Bits that choose a stretch of the logarithm's table; between its ends the logarithm is taken for straight.
+/// The number of bits that index the logarithm table; values between two entries are interpolated linearly.
 const LOG2_TABLE_BITS: u32 = 8;
 const LOG2_TABLE: [u64; (1 << LOG2_TABLE_BITS) + 1] = log2_table();
 
-/// Returns the binary logarithm of `x`, which is not 0, in units of 2^-32; off by less than 3e-6, never falling.
+/// Returns the binary logarithm of `x`, which is not 0, in units of 2^-32; monotonic, with an error below 3e-6.
 #[inline]
 pub(crate) fn log2(x: u64) -> u64 {
     let whole = 63 - x.leading_zeros();
-    // What follows the leading one.
+    // The bits after the leading one.
     let fraction = (x << (63 - whole)) << 1;
     let stretch = (fraction >> (64 - LOG2_TABLE_BITS)) as usize;
     let within = (fraction << LOG2_TABLE_BITS) >> 32;
@@ -105,51 +105,6 @@ const fn log2_table() -> [u64; (1 << LOG2_TABLE_BITS) + 1] {
     table
 }
 
-const TABLES: [[u32; 256]; 4] = tables();
-
-/// Table 0 advances by one byte; table k by a byte with k zero bytes after it, so that four
-/// independent look-ups advance by four bytes at once ("slicing by 4", Kounavis and Berry 2005).
-const fn tables() -> [[u32; 256]; 4] {
-    let mut tables = [[0u32; 256]; 4];
-    let mut byte = 0;
-    while byte < 256 {
-        let mut crc = byte as u32;
-        let mut bit = 0;
-        while bit < 8 {
-            crc = (crc >> 1) ^ (0xEDB8_8320 & (crc & 1).wrapping_neg());
-            bit += 1;
-        }
-        tables[0][byte] = crc;
-        byte += 1;
-    }
-    let mut table = 1;
-    while table < 4 {
-        let mut byte = 0;
-        while byte < 256 {
-            let before = tables[table - 1][byte];
-            tables[table][byte] = (before >> 8) ^ tables[0][(before & 0xFF) as usize];
-            byte += 1;
-        }
-        table += 1;
-    }
-    tables
-}
-
-/// Advances a raw CRC state (not inverted) over bytes.
-pub(crate) fn update(mut state: u32, bytes: &[u8]) -> u32 {
-    for byte in bytes {
-        state = (state >> 8) ^ TABLES[0][((state ^ u32::from(*byte)) & 0xFF) as usize];
-    }
-    state
-}
-
-/// Advances a raw CRC state over the four bytes of `word`, lowest first.
-#[inline]
-pub(crate) fn update_word(state: u32, word: u32) -> u32 {
-    let [a, b, c, d] = (state ^ word).to_le_bytes().map(usize::from);
-    TABLES[3][a] ^ TABLES[2][b] ^ TABLES[1][c] ^ TABLES[0][d]
-}
-
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
@@ -168,7 +123,7 @@ mod tests {
 
     #[test]
     fn golden_logarithms() {
-        // From a second implementation, with numbers of any length.
+        // From a second implementation, with arbitrary-precision integers.
         assert_eq!((log2(1), log2(2), log2(1 << 63)), (0, 1 << 32, 63 << 32));
         assert_eq!((log2(3), log2(u64::MAX), log2(GOLDEN)), (0x1_95C0_1A39, 0x3F_FFFF_FFFF, 0x3F_4E46_0BC8));
     }
@@ -179,11 +134,6 @@ mod tests {
             let got = log2(x) as f64 / 2f64.powi(LOG2_BITS as i32);
             prop_assert!((got - (x as f64).log2()).abs() < 3.0e-6);
             prop_assert!(log2(x.saturating_add(step)) >= log2(x));
-        }
-
-        #[test]
-        fn four_bytes_at_once_equal_four_in_a_row(state: u32, word: u32) {
-            prop_assert_eq!(update_word(state, word), update(state, &word.to_le_bytes()));
         }
     }
 }

@@ -117,7 +117,7 @@ fn upper(step: usize) -> Duration {
     Duration::from_micros((5 + quarter) << (octave - 2))
 }
 
-/// Combines the figures that the application reports, which take precedence, with the measured ones.
+/// Combines the metrics that the application reports, which take precedence, with the measured ones.
 pub(super) fn figures(reported: Option<Figures>, measured: Option<Quality>, memory: Option<u64>) -> Option<Figures> {
     let reported = reported.unwrap_or_default();
     let busy = measured.filter(|quality| quality.requests > 0);
@@ -134,7 +134,7 @@ pub(super) fn figures(reported: Option<Figures>, measured: Option<Quality>, memo
 
 /// Returns the resident memory of this process in bytes, on systems with `/proc`.
 pub(super) fn resident() -> Option<u64> {
-    // In KiB. `statm` would give pages of unknown size.
+    // Every client compiles this function, and `procfs` would add six packages for one number. The value is in KiB.
     let status = std::fs::read_to_string("/proc/self/status").ok()?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
     line.split_whitespace().next()?.parse::<u64>().ok()?.checked_mul(1024)

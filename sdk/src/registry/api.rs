@@ -26,7 +26,7 @@ pub struct Read<T> {
     pub meta: ReadMeta,
 }
 
-/// What the client's settings add to requests.
+/// The client settings that apply to every request.
 #[derive(Debug, Clone)]
 pub(crate) struct ApiSettings {
     pub(crate) request_timeout: Duration,
@@ -99,7 +99,7 @@ impl Api {
         self.transport.wait(&target, timeout).await
     }
 
-    /// Sends a blocking query, which the server may answer with a change stream.
+    /// Sends a blocking query, to which the server may respond with a change stream.
     pub(crate) async fn follow(&self, path: &str, options: &ReadOptions) -> Result<Followed, Error> {
         let wait = options.wait.unwrap_or(WAIT_DEFAULT).min(WAIT_MAX);
         // A server without streams responds when the wait is over.

@@ -280,7 +280,7 @@ impl SnapshotSource for ServiceState {
         Box::pin(async {
             let mut snapshots = self.snapshot.subscribe();
             let first = snapshots.wait_for(|snapshot| snapshot.generation() > 0);
-            // The error of the call says that there is none.
+            // After a timeout, the call's own error reports the missing snapshot.
             let _ = tokio::time::timeout(self.patience, first).await;
         })
     }
@@ -288,8 +288,8 @@ impl SnapshotSource for ServiceState {
     fn missing(&self) -> Cause {
         let asked = self.began.elapsed();
         match &self.freshness.lock().error {
-            Some(error) => format!("no answer from the registry for {asked:.1?}: {}", chain(&**error)).into(),
-            None => format!("no answer from the registry, which was first asked {asked:.1?} ago").into(),
+            Some(error) => format!("no response from the registry for {asked:.1?}: {}", chain(&**error)).into(),
+            None => format!("no response from the registry, which was first asked {asked:.1?} ago").into(),
         }
     }
 }

@@ -6,6 +6,7 @@
 mod adapters;
 mod bounded;
 mod calls;
+mod client;
 mod dns;
 mod elections;
 mod gray_failures;

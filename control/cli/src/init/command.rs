@@ -1,4 +1,4 @@
-//! The arguments of `init`, and how its folder is written: completely or not at all.
+//! The arguments of `init`, and how its directory is written: completely or not at all.
 
 use std::fs;
 use std::io::{self, Write as _};
@@ -14,21 +14,21 @@ use crate::output::{cells, print_line, table};
 
 /// Create configuration, certificates, keys and units for a new cluster
 ///
-/// Writes one folder, with a part for each server, and prints the steps that start the cluster. TLS, gossip encryption and
-/// access control are on. Nothing is installed, started or overwritten.
+/// Writes one directory, with a part for each server, and prints the steps that start the cluster. TLS, gossip
+/// encryption and access control are on. Nothing is installed, started or overwritten.
 #[derive(Debug, Args)]
 pub(crate) struct Init {
-    /// Name and IP address of a server; repeat it for three or five
+    /// Name and IP address of a server; repeat for a cluster of three or five
     #[arg(long, value_name = "NAME=ADDRESS", default_value = "s1=127.0.0.1", value_parser = server)]
     server: Vec<Server>,
     /// Name of the datacenter
     #[arg(long, value_name = "NAME", default_value = "dc1", value_parser = label)]
     datacenter: String,
-    /// Lifetime of the certificates of the servers
+    /// Lifetime of the server certificates, in days
     #[arg(long, default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=1825))]
     days: u32,
-    /// Folder to create
-    #[arg(default_value = "cluster")]
+    /// Directory to create
+    #[arg(default_value = "cluster", value_name = "DIR")]
     folder: PathBuf,
 }
 
@@ -57,7 +57,7 @@ pub(crate) fn run(init: Init) -> CommandResult {
     check(&servers)?;
     if fs::symlink_metadata(&folder).is_ok() {
         let failure = Failure::new(Kind::Conflict, format!("{} exists", folder.display()));
-        return Err(failure.hint("name a new folder; the keys of a cluster are never overwritten"));
+        return Err(failure.hint("name a new directory; the keys of a cluster are never overwritten"));
     }
     let cluster = Cluster { servers, datacenter, days };
     let written = write(&folder, &cluster.files()?);
@@ -108,7 +108,7 @@ fn summary(folder: &Path, servers: &[Server]) -> String {
         "\
 Created {folder}, readable only by you:
 {parts}
-1. Copy the folder of each server to its host, and run there:
+1. Copy the directory of each server to its host, and run there:
      sudo sh {first}/install.sh
      sudo systemctl enable --now callboard
 2. When all servers run, in {folder}:

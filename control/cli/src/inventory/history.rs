@@ -15,10 +15,10 @@ use crate::output::{print_line, print_note, printable_cell, text, write};
 use crate::terminal::{Terminal, Tone};
 use crate::yaml::yaml;
 
-/// The most rows that one read returns.
+/// The maximum number of rows that one read returns.
 const ROWS_MAX: u16 = 1000;
 
-/// The flags of the commands that print what happened.
+/// The flags of the commands that print a history.
 #[derive(Debug, Args)]
 #[group(skip)]
 pub(crate) struct History {
@@ -74,7 +74,7 @@ impl History {
         let terminal = Terminal::of_stdout();
         rows.iter().try_for_each(|row| match self.shape.shape {
             Shape::Json => print_line(row.to_string()),
-            Shape::Yaml => print_line(format!("---\n{}", yaml(row))),
+            Shape::Yaml => print_line(format!("---\n{}", yaml(row)?)),
             Shape::Table | Shape::Wide if row["Kind"].is_null() => print_line(printable_cell(&user_event(row))),
             Shape::Table | Shape::Wide => write(change(row, &terminal).as_bytes()),
         })

@@ -63,18 +63,18 @@ pub(super) async fn run(flags: Move) -> CommandResult {
             }
         }
     }
-    // Only now, because a closed pipe ends the command.
+    // Print only after moving, because a closed pipe ends the command.
     let verb = if flags.dry_run { "Would move" } else { "Moved" };
     steps.iter().try_for_each(|step| print_line(format!("{verb}: {} -> {}", step.row.key, step.to)))?;
     Ok(0)
 }
 
-/// Reads the keys, and refuses before the first change what is known to fail.
+/// Reads the keys, and rejects a move that is certain to fail before anything changes.
 async fn plan(api: &Api, flags: &Move) -> Result<Vec<Step>, Failure> {
     let (from, to) = (without_leading_slash(&flags.key), without_leading_slash(&flags.other));
     if from.ends_with('/') != to.ends_with('/') {
         let failure = Failure::usage(format!("only one of {from:?} and {to:?} ends with a slash"));
-        return Err(failure.hint("name two keys, or two folders such as old/ and new/"));
+        return Err(failure.hint("name two keys, or two directories such as old/ and new/"));
     }
     if flags.recurse && to.starts_with(from) {
         let failure = Failure::usage(format!("{from:?} cannot be moved into itself"));

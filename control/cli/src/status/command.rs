@@ -19,7 +19,7 @@ use crate::output::write;
 #[command(after_help = "\
 Exit codes:
   0  nothing is critical; there may be warnings
-  6  no agent answers
+  6  no agent responds
   8  something is critical: no leader, a failed member, a critical check, failing calls, an expired certificate
   9  nothing critical was seen, but the token may not see everything
 
@@ -38,7 +38,7 @@ pub(crate) struct Status {
 /// Reads and judges the state of the cluster.
 ///
 /// # Errors
-/// If no agent answers.
+/// If no agent responds.
 pub(crate) async fn examine(flags: &ClientFlags) -> Result<Report, Failure> {
     Ok(judge(&Box::pin(facts::gather(flags)).await?))
 }

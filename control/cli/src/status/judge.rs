@@ -1,4 +1,4 @@
-//! Decides what of the facts needs attention. Pure.
+//! Finds the problems in the gathered facts. Pure.
 
 use callboard_proto::CheckStatus;
 use callboard_proto::api::health::{HealthCheck, ServiceEntry};
@@ -33,7 +33,7 @@ pub(crate) fn judge(facts: &Facts) -> Report {
     report
 }
 
-/// The leader and the quorum, which can be told without any permission but that to see the members.
+/// Judges the leader and the quorum. This needs only the permission to list members.
 fn leader(report: &mut Report, facts: &Facts) {
     let members = facts.members.value().map(Vec::as_slice).unwrap_or_default();
     let at = |address: &str| members.iter().find(|member| member.server_address().as_deref() == Some(address));
@@ -85,7 +85,7 @@ fn members(report: &mut Report, facts: &Facts) {
             report.add(
                 (Severity::Critical, Area::Cluster),
                 format!("{kind} {}", member.name),
-                format!("down, no answer at {}:{}", member.addr, member.port),
+                format!("down, no response at {}:{}", member.addr, member.port),
                 format!(
                     "start it, and open its port {} (TCP and UDP); if it is gone: callboard force-leave {}",
                     member.port, member.name
@@ -97,7 +97,7 @@ fn members(report: &mut Report, facts: &Facts) {
             if let Some(server) = known.filter(|server| !server.healthy && member.status == ALIVE) {
                 let text = match last.map(|last| last.saturating_sub(server.last_index)) {
                     Some(behind) if behind > 0 => format!("too slow: {behind} log entries behind the leader"),
-                    _ => "not healthy yet, or too slow to answer the leader".to_owned(),
+                    _ => "not healthy yet, or too slow to respond to the leader".to_owned(),
                 };
                 report.add(
                     (Severity::Warning, Area::Cluster),
@@ -115,7 +115,7 @@ fn members(report: &mut Report, facts: &Facts) {
     report.servers.sort_by(|a, b| a.name.cmp(&b.name));
     report.note("members", &facts.members);
     match &facts.servers {
-        // Only the leader knows this, and its absence is a problem of its own.
+        // Only the leader knows this, and a missing leader is reported separately.
         Sight::Failed(_) => {}
         seen => report.note("how far the servers are behind", seen),
     }
@@ -189,7 +189,7 @@ fn checks(report: &mut Report, facts: &Facts) {
     for check in found {
         let is_maintenance =
             check.id.as_str() == NODE_MAINTENANCE || check.id.as_str().starts_with(SERVICE_MAINTENANCE);
-        // The member itself is reported.
+        // The failed member is already reported.
         if check.id.as_str() == SERF_HEALTH && is_down(check.node.as_str()) {
             continue;
         }
@@ -220,7 +220,7 @@ fn certificates(report: &mut Report, facts: &Facts) {
     let roots = facts.roots.value().map(|roots| roots.roots.as_slice()).unwrap_or_default();
     let active = roots.iter().filter(|root| root.active).filter_map(|root| Certificate::from_pem(&root.root_cert));
     for root in active {
-        certificate(report, Area::Mesh, "authority of the service mesh", &root, facts.now);
+        certificate(report, Area::Mesh, "CA of the service mesh", &root, facts.now);
     }
     for (address, presented) in &facts.certificates {
         match presented {
@@ -256,7 +256,7 @@ mod tests {
         Sight::Seen { value: serde_json::from_value(value).unwrap(), is_filtered: false }
     }
 
-    /// Three servers, of which the statuses are given.
+    /// The facts of three servers with the given statuses.
     fn facts(statuses: [u8; 3], leader: &str) -> Facts {
         let member = |(place, status): (usize, u8)| {
             json!({"Name": format!("n{place}"), "Addr": "10.0.0.1", "Port": 1, "Status": status,
@@ -296,7 +296,7 @@ mod tests {
         assert!(texts(&report).iter().any(|text| text == expect) && report.is_critical(), "{report:?}");
         let report = judge(&facts([1, 1, 4], "10.0.0.1:0"));
         let texts = texts(&report);
-        assert_eq!(texts[0], "server n2: down, no answer at 10.0.0.1:1");
+        assert_eq!(texts[0], "server n2: down, no response at 10.0.0.1:1");
         assert!(texts[1].contains("no further server may fail: 2 of 3"), "{texts:?}");
     }
 

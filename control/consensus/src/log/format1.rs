@@ -27,7 +27,7 @@ const META: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("meta");
 /// The first byte of every value.
 const VERSION: u8 = 1;
 
-const NOTE: &str = "The log of this data folder is in the files log-*. Keep this file: it stops Callboard 0.3.0, which \
+const NOTE: &str = "The log of this data directory is in the files log-*. Keep this file: it stops Callboard 0.3.0, which \
                     cannot read them.\nTo go back to 0.3.0, run `callboard data-dir downgrade` of the newer release.\n";
 /// No database is shorter than its first page.
 const DATABASE_MIN: u64 = 4096;
@@ -38,7 +38,7 @@ const STEP_BYTES: usize = 256 << 10;
 /// The page cache of redb.
 const CACHE_BYTES: usize = 1 << 20;
 
-/// What has the file name of the database.
+/// The kind of file found under the database's name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Occupant {
     None,
@@ -73,7 +73,7 @@ pub(super) fn migrate(folder: &Arc<dyn Folder>, segment_bytes: u64) -> io::Resul
     if Manifest::read(&**folder)?.is_some_and(|other| other.node_id != manifest.node_id) {
         return Err(invalid("it belongs to another node than the files log-*; remove the one or the others"));
     }
-    // What an interrupted conversion left is outdated: release 0.3.0 may have run since.
+    // Segments from an interrupted conversion are outdated: release 0.3.0 may have run since.
     delete_segments(&**folder)?;
     let mut last = manifest.purged;
     let mut files = Files::create(Arc::clone(folder), manifest, segment_bytes)?;
@@ -100,7 +100,7 @@ pub(super) fn migrate(folder: &Arc<dyn Folder>, segment_bytes: u64) -> io::Resul
     }
     drop((meta, read, database));
     leave_note(&**folder)?;
-    info!(folder = %folder.path().display(), "converted the log; `callboard data-dir downgrade` is the way back to 0.3.0");
+    info!(folder = %folder.path().display(), "converted the log; `callboard data-dir downgrade` converts it back for 0.3.0");
     Ok(())
 }
 

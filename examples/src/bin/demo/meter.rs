@@ -68,7 +68,7 @@ impl Meter {
         self.instances.get(id).and_then(|instance| instance.samples.back()).map_or([0; 2], |(_, calls)| *calls)
     }
 
-    /// The calls a second that arrive at an instance.
+    /// The calls per second that arrive at an instance.
     pub(crate) fn rate(&self, id: &str) -> f64 {
         let ends = self.instances.get(id).and_then(|instance| instance.samples.front().zip(instance.samples.back()));
         let Some(((then, before), (now, after))) = ends else { return 0.0 };
@@ -80,8 +80,8 @@ impl Meter {
 async fn ask(id: &str, client: &mut Plain, method: Method, path: &str) -> Result<bytes::Bytes, Error> {
     match timeout(RESPONSE_LIMIT, client.send(method, path)).await {
         Ok(Ok((head, body))) if head.status().is_success() => Ok(body),
-        Ok(Ok((head, _))) => Err(format!("{id} answered {path} with {}", head.status()).into()),
+        Ok(Ok((head, _))) => Err(format!("{id} responded to {path} with {}", head.status()).into()),
         Ok(Err(error)) => Err(format!("asking {id} for {path} failed: {error}").into()),
-        Err(_) => Err(format!("{id} did not answer {path} within {RESPONSE_LIMIT:?}").into()),
+        Err(_) => Err(format!("{id} did not respond to {path} within {RESPONSE_LIMIT:?}").into()),
     }
 }

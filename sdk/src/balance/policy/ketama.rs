@@ -1,12 +1,11 @@
-//! Ring hash as nginx lays it out (`hash … consistent`, ketama), bit for bit.
+//! nginx-compatible ring hash (`hash … consistent`, ketama), identical bit for bit.
 //!
-//! Each endpoint of weight w puts `points × w` points (160 per unit in nginx) on a ring of 32 bits. Point j of `host:port` is
-//! CRC-32 over the bytes of `host`, one zero byte, the digits of `port`, and the four bytes of point j−1, lowest first (zero
-//! before the first). A key is looked up by the low 32 bits of its hash. Of two points with one hash, that of the endpoint
-//! that is first by id, then node, comes first.
+//! Each endpoint of weight w puts `points × w` points (160 per unit in nginx) on a ring of 32 bits. Point j of
+//! `host:port` is CRC-32 over the bytes of `host`, one zero byte, the digits of `port`, and the four bytes of point
+//! j−1, lowest first (zero before the first). A key is looked up by the low 32 bits of its hash. Points with equal
+//! hashes are ordered by their endpoints' id, then node.
 
 use super::super::endpoint_set::EndpointSet;
-use super::super::hash;
 use super::parallel;
 use super::ring::{POINTS_MAX, Ring};
 
@@ -22,11 +21,13 @@ pub(super) fn ketama(set: &EndpointSet, per_unit: u32) -> Option<Ring> {
     let owners =
         owners.map(|(rank, (_, weight, member))| ((rank, member.endpoint()), points(weight) as usize)).collect();
     let words = parallel::points(owners, |(rank, endpoint), words: &mut [u64]| {
-        let name = hash::update(hash::update(!0, endpoint.host().as_bytes()), &[0]);
-        let name = hash::update(name, endpoint.port().to_string().as_bytes());
-        let mut point = 0;
+        let mut name = crc32fast::Hasher::new();
+        name.update(format!("{}\0{}", endpoint.host(), endpoint.port()).as_bytes());
+        let mut point = 0u32;
         for word in words {
-            point = !hash::update_word(name, point);
+            let mut crc = name.clone();
+            crc.update(&point.to_le_bytes());
+            point = crc.finalize();
             *word = u64::from(point) << 32 | rank;
         }
     });
