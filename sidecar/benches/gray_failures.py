@@ -4,7 +4,7 @@
     sidecar/benches/gray_failures.py BIN_DIR [--envoy PATH] [--seconds 12] [--rates 10,100] [--only NAME,...] [--instances 5] [--latency 10]
 
 Each proxy has instances of its own, and all are called at the same time, at a fixed rate. The fault begins after one second.
-A call is bad if it fails, is answered with 5xx, or takes more than ten times the usual latency; callers give up after half a
+A call is bad if it fails, gets a 5xx, or takes more than ten times the usual latency; callers give up after half a
 second. The table has the bad calls in percent of those made during the fault. The sidecar has its defaults. Envoy has
 least_request, outlier detection and retries of failed connections; HAProxy has leastconn, `observe layer7` and redispatch.
 No proxy repeats a request after a 5xx. A proxy that is not installed is left out; `cargo verify install` installs both.
@@ -15,12 +15,12 @@ import argparse, asyncio, json, os, random, shutil, socket, subprocess, tempfile
 PATIENCE = 0.5
 SCENARIOS = {
     "healthy": "no fault",
-    "fast-500": "one instance answers 500 at once",
-    "half-500": "one instance answers every second request with 500",
-    "hung": "one instance reads requests and never answers",
+    "fast-500": "one instance responds with 500 at once",
+    "half-500": "one instance responds to every second request with 500",
+    "hung": "one instance reads requests and never responds",
     "slow": "one instance is twenty times slower",
     "reset": "one instance closes the connection after reading a request",
-    "bad-path": "every instance answers 500 to half of the calls, by path; only the other calls count",
+    "bad-path": "every instance responds with 500 to half of the calls, by path; only the other calls count",
     "weights": "no fault; the first instance has weight 3; the figure is its distance from its share, in points",
 }
 
@@ -129,7 +129,7 @@ async def measure(args, proxy, scenario, rate, all_started):
                     break
                 await asyncio.sleep(0.1)
             else:
-                raise SystemExit(proxy.__name__ + " does not answer")
+                raise SystemExit(proxy.__name__ + " does not respond")
             await all_started.wait()
             began, counted, others = time.monotonic(), [], []
             for number in range(rate * (1 + args.seconds)):

@@ -5,12 +5,12 @@
     cargo build --package callboard-control
     sidecar/benches/proxy.py target/release/callboard-sidecar --control target/debug/callboard --envoy PATH
 
-An answer has 100 bytes and comes from nginx. Every proxy has one worker on CPU 0; the generator (wrk, or h2load for HTTP/2) and the
+A response has 100 bytes and comes from nginx. Every proxy has one worker on CPU 0; the generator (wrk, or h2load for HTTP/2) and the
 instance share CPU 1. All proxies run at once and are measured in turn, round by round, so that noise of the machine meets all of them
 alike; the tables show medians, also of the ratios within each round. CPU is user and system time of the proxy's processes, all threads included. The sidecar follows a router
 rule, starts a trace for each request, and has its metrics and its error log on. What is not installed is left out.
 
-Tables: `mixed`, see MIXED; `http1`; `chunked`, the same with answers of no stated length; `http2`; `grpc`; and `mtls`, calls over
+Tables: `mixed`, see MIXED; `http1`; `chunked`, the same with responses of no stated length; `http2`; `grpc`; and `mtls`, calls over
 HTTP/1.1 to an instance with TLS that verifies the proxy's certificate.
 """
 
@@ -63,14 +63,14 @@ def wait_for(name, port):
 
 
 class Processes:
-    """Everything that was started, and the folder of its files."""
+    """Everything that was started, and the directory of its files."""
 
     def __init__(self):
-        self.folder = tempfile.mkdtemp()
+        self.directory = tempfile.mkdtemp()
         self.started = []
 
     def write(self, name, text):
-        path = f"{self.folder}/{name}"
+        path = f"{self.directory}/{name}"
         with open(path, "wb") as file:
             file.write(text if isinstance(text, bytes) else text.encode())
         return path
@@ -126,10 +126,10 @@ class Registry:
         return files
 
 
-NGINX = """daemon off; worker_processes 1; pid {folder}/{name}.pid; error_log /dev/null;
+NGINX = """daemon off; worker_processes 1; pid {directory}/{name}.pid; error_log /dev/null;
 events {{ worker_connections 32768; }}
-http {{ access_log off; keepalive_requests 100000000; keepalive_timeout 600s; client_body_temp_path {folder};
-proxy_temp_path {folder}; fastcgi_temp_path {folder}; uwsgi_temp_path {folder}; scgi_temp_path {folder};
+http {{ access_log off; keepalive_requests 100000000; keepalive_timeout 600s; client_body_temp_path {directory};
+proxy_temp_path {directory}; fastcgi_temp_path {directory}; uwsgi_temp_path {directory}; scgi_temp_path {directory};
 {http} }}"""
 
 HAPROXY = """global
@@ -152,18 +152,18 @@ backend web
 def instance(table, port, files):
     """nginx as the instance."""
     listen = {"http2": "http2", "grpc": "http2", "mtls": "ssl"}.get(table, "")
-    answer = f"return 200 '{BODY}';"
+    response = f"return 200 '{BODY}';"
     if table == "grpc":
-        answer = f"default_type application/grpc; add_trailer grpc-status 0 always; {answer}"
+        response = f"default_type application/grpc; add_trailer grpc-status 0 always; {response}"
     # A filter that may change the body makes its length unknown.
-    chunked = f"sub_filter_types *; sub_filter y z; {answer}"
+    chunked = f"sub_filter_types *; sub_filter y z; {response}"
     if table == "chunked":
-        answer = chunked
+        response = chunked
     tls = ""
     if table == "mtls":
         tls = f"ssl_certificate {files['web']}; ssl_certificate_key {files['web']}; " \
               f"ssl_client_certificate {files['root']}; ssl_verify_client on; "
-    return f"server {{ listen 127.0.0.1:{port} {listen}; {tls}location / {{ {answer} }} location /chunked {{ {chunked} }} }}"
+    return f"server {{ listen 127.0.0.1:{port} {listen}; {tls}location / {{ {response} }} location /chunked {{ {chunked} }} }}"
 
 
 def nginx(table, port, instance, files):
@@ -313,7 +313,7 @@ def measure(table, args, processes, registry):
         files |= registry.certificates(processes)
     run = processes.start
     backend = free_port()
-    config = NGINX.format(folder=processes.folder, name="instance", http=instance(table, backend, files))
+    config = NGINX.format(directory=processes.directory, name="instance", http=instance(table, backend, files))
     run(1, "nginx", "-c", processes.write("instance.conf", config))
     wait_for("the instance", backend)
     registry.list(backend)
@@ -329,7 +329,7 @@ def measure(table, args, processes, registry):
         subjects.append(("haproxy", port, run(0, "haproxy", "-db", "-f", config).pid))
     port = free_port()
     if proxy := nginx(table, port, backend, files):
-        config = processes.write("proxy.conf", NGINX.format(folder=processes.folder, name="proxy", http=proxy))
+        config = processes.write("proxy.conf", NGINX.format(directory=processes.directory, name="proxy", http=proxy))
         subjects.append(("nginx", port, run(0, "nginx", "-c", config).pid))
     if args.envoy:
         port = free_port()
@@ -402,7 +402,7 @@ def main():
             processes.stop()
     finally:
         processes.stop()
-        shutil.rmtree(processes.folder, ignore_errors=True)
+        shutil.rmtree(processes.directory, ignore_errors=True)
 
 
 main()

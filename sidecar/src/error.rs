@@ -22,7 +22,7 @@ pub enum Error {
     ReadFile {
         /// The file.
         path: PathBuf,
-        /// The system's reason.
+        /// The I/O error.
         #[source]
         source: io::Error,
     },
@@ -33,12 +33,12 @@ pub enum Error {
         what: String,
         /// The address asked for.
         address: String,
-        /// The system's reason.
+        /// The I/O error.
         #[source]
         source: io::Error,
     },
-    /// The sockets of the process that this one replaces could not be taken, or a service is unknown that it may still
-    /// serve. That process continues.
+    /// The sockets of the process that this one replaces could not be taken, or the instances of an upstream are not
+    /// known. That process continues.
     #[error("replacing the running sidecar")]
     Replace(#[source] io::Error),
     /// The control node gave no certificate for calls between services; nothing was started.
@@ -49,7 +49,7 @@ pub enum Error {
     OpenLog {
         /// The file; empty for standard error.
         path: PathBuf,
-        /// The system's reason.
+        /// The I/O error.
         #[source]
         source: io::Error,
     },
@@ -58,7 +58,7 @@ pub enum Error {
     Worker {
         /// The number of the worker.
         index: usize,
-        /// The system's reason.
+        /// The I/O error.
         #[source]
         source: io::Error,
     },
@@ -73,7 +73,7 @@ pub enum Error {
     Register {
         /// The service.
         service: String,
-        /// What the control node answered.
+        /// The error from the control node.
         #[source]
         source: std::sync::Arc<callboard::Error>,
     },

@@ -26,10 +26,10 @@ use crate::net::{
     Bounds, ConnectError, Pool, PooledConnection, Protocol, ReplayBody, RequestBody, Upload, UploadStalled,
 };
 
-/// Learns the endpoint of each attempt when it begins.
+/// Called with the endpoint of each attempt when it begins.
 pub(super) type AttemptObserver<'a> = &'a (dyn Fn(&Arc<Member>) + Sync);
 
-/// What all attempts of a call share.
+/// The settings that all attempts of a call share.
 pub(super) struct AttemptSettings<'a, B> {
     pub(super) pool: &'a Pool<EndpointKey, B>,
     pub(super) observer: Option<AttemptObserver<'a>>,
@@ -100,7 +100,7 @@ pub(super) struct Sent<B> {
 
 /// Why sending failed.
 struct Failure<B> {
-    /// What is recorded for the endpoint; none when the failure is not its fault.
+    /// The outcome to record for the endpoint; none when the failure is not its fault.
     outcome: Option<Outcome>,
     reason: Reason,
     cause: Cause,

@@ -1,7 +1,7 @@
 //! The attempts of one call: which endpoints were tried, what failed, and whether another attempt is allowed.
 //!
-//! Picks endpoints that were not tried yet, and charges the retry budget. Used by [`super::retry_loop`] and by what
-//! opens connections or calls by other means: TCP, the tower layer and the adapters of other clients. The caller
+//! Picks endpoints that were not tried yet, and charges the retry budget. Used by [`super::retry_loop`] and by the code
+//! that opens connections or calls by other means: TCP, the tower layer and the adapters of other clients. The caller
 //! decides whether a request may be repeated.
 
 use std::time::Instant;
@@ -76,7 +76,7 @@ impl<'a> AttemptLog<'a> {
 
     /// Picks an endpoint that was not tried yet.
     pub(super) fn pick(&self) -> Option<PickGuard> {
-        // The error of the call will contain this one.
+        // `take_error` describes why no endpoint was available.
         self.balancer.pick(&self.ask.without(&self.tried)).ok()
     }
 

@@ -27,7 +27,7 @@ const LONGEST: Duration = Duration::from_secs(30 * 24 * 3600);
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Deadline(Instant);
 
-/// What the calls of a handler inherit from the request that it serves.
+/// The context that the calls of a handler inherit from the request that it serves.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct PropagatedContext {
     /// The deadline of the request.

@@ -14,7 +14,7 @@ pub(super) enum Fault {
     Refused,
     /// The connection broke, or was closed by the endpoint.
     Connection,
-    /// The head of the response exceeds a limit of this client. A repetition would find the same.
+    /// The head of the response exceeds a limit of this client. A retry would fail in the same way.
     Response,
     /// The endpoint ended this request only.
     Stream,

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use super::histogram::Histogram;
 
-/// Fewer samples do not show what is slow.
+/// The minimum number of samples for a meaningful percentile.
 const SAMPLES_MIN: u64 = 100;
 /// The percentile is recomputed after this many samples.
 const REFRESH: u64 = 64;

@@ -1,5 +1,5 @@
-//! What is settled before the first attempt of a call: its deadline, its permit under the concurrency limit, the form
-//! of the request, and whether the body can be sent again.
+//! Prepares a call for its first attempt: its deadline, its permit under the concurrency limit, the form of the
+//! request, and whether the body can be sent again.
 
 use http::header::EXPECT;
 use http::{HeaderValue, Request};

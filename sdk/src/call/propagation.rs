@@ -1,8 +1,8 @@
 //! A server-side layer that reads the deadline and retry marker of a request and passes them to the handler.
 //!
-//! A request whose deadline has passed is answered with 504 without calling the handler, because its caller no longer
-//! waits. Otherwise the request's extensions contain the [`PropagatedContext`] and the [`Deadline`], if there is one,
-//! and every call that the handler makes in its own task inherits both. Works with any server of tower services.
+//! A request whose deadline has passed gets a 504 without calling the handler, because its caller no longer waits.
+//! Otherwise the request's extensions contain the [`PropagatedContext`] and the [`Deadline`], if there is one, and
+//! every call that the handler makes in its own task inherits both. Works with any server of tower services.
 
 use std::future::Future;
 use std::pin::Pin;

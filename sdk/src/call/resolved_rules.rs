@@ -1,4 +1,4 @@
-//! Rules with what their targets need: a watch and a balancer for each.
+//! Rules with a watch and a balancer for each of their targets.
 //!
 //! Built off the request path whenever rules change, and replaced as a whole. `route` decides what the rules say; this
 //! decides whether a target has a healthy endpoint, on which its failover depends. Built by `rules_watch`, used by

@@ -19,7 +19,7 @@ use crate::endpoint::{Endpoint, EndpointKey, Outcome};
 use crate::error::Error;
 use crate::net::{PooledConnection, RequestBody, Upload};
 
-/// What an error says was attempted.
+/// The operation that errors name.
 const READING: &str = "reading the body of a response";
 
 /// The body of an endpoint's response. When it has been read to its end, the connection returns to the pool and the

@@ -63,7 +63,7 @@ impl std::fmt::Debug for ServiceRules {
 }
 
 impl ServiceRules {
-    /// Returns the rules, if there are any. The first calls wait until the registry has answered.
+    /// Returns the rules, if there are any. The first calls wait until the registry has responded.
     pub(crate) async fn known(&self) -> Option<Arc<ResolvedRules>> {
         if !self.asked.load(Relaxed) {
             let mut state = self.state();

@@ -57,7 +57,7 @@ struct Shared<B> {
     /// None if the registry's rules are not followed.
     rules: Option<Arc<ServiceRules>>,
     balancer: Balancer,
-    /// Whether calls no longer wait for the registry's first answers.
+    /// Whether calls no longer wait for the registry's first responses.
     answered: AtomicBool,
     upstream: Upstream<B>,
     /// Other services to which rules lead.
@@ -153,7 +153,7 @@ impl<B: RequestBody> HttpService<B> {
     }
 
     /// Sends a request to an endpoint of the service. For hash policies, the request's extensions contain a
-    /// [`HashKey`]. The first calls wait for the registry's first answer: [`crate::ClientBuilder::discover_timeout`].
+    /// [`HashKey`]. The first calls wait for the registry's first response: [`crate::ClientBuilder::discover_timeout`].
     ///
     /// # Errors
     /// [`CallError`] when no response headers arrived; [`super::Reason`] says what is true then.

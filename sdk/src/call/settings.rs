@@ -20,7 +20,7 @@ pub struct HttpSettings {
     /// earliest of these counts: this timeout, a [`super::Deadline`] in the request's extensions, the deadline in its
     /// headers, and the deadline that the task inherits.
     pub call_timeout: Option<Duration>,
-    /// What is retried.
+    /// The retry policy.
     pub retry: RetryPolicy,
     /// When a second endpoint is tried because the first takes long; off by default.
     pub hedge: Option<HedgeSettings>,
@@ -35,7 +35,7 @@ pub struct HttpSettings {
 #[cfg(feature = "tls")]
 impl HttpSettings {
     /// Calls the instances by TLS: with [`crate::http::Tls::new`] for certificates of their own, or with
-    /// [`crate::mesh::Mesh::calls_to`] for those of the registry's authority.
+    /// [`crate::mesh::Mesh::calls_to`] for those of the registry's CA.
     #[must_use]
     pub fn tls(mut self, tls: crate::net::Tls) -> Self {
         self.pool.dialer = crate::net::Dialer::Tls(tls);

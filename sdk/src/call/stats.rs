@@ -26,12 +26,12 @@ pub struct CallStats {
     durations: Option<Box<[AtomicU64; BOUNDS_US.len() + 1]>>,
 }
 
-/// What a traffic summary needs beyond the counters of endpoints, each since the start.
+/// The totals that a traffic summary needs in addition to the counters of endpoints, each since the start.
 #[doc(hidden)]
 pub trait CallTotals: Send + Sync {
     /// Returns the number of calls that found no endpoint.
     fn without_endpoint(&self) -> u64;
-    /// Returns the numbers of answered calls by their duration.
+    /// Returns the numbers of calls with a response, by duration.
     fn durations(&self) -> Durations;
 }
 

@@ -92,7 +92,7 @@ impl Connector {
         &self.balancer
     }
 
-    /// Opens a connection to an endpoint. The first connection waits for the registry's first answer:
+    /// Opens a connection to an endpoint. The first connection waits for the registry's first response:
     /// [`crate::ClientBuilder::discover_timeout`].
     ///
     /// # Errors
@@ -104,7 +104,7 @@ impl Connector {
             Some((rules, _)) => rules.known().await,
             None => None,
         };
-        // Rules look at requests, of which this connection has none: only those for all calls apply.
+        // TCP has no request to match, so only rules without conditions apply.
         let chosen = resolved.as_deref().zip(rules.as_ref()).map(|(resolved, (_, request))| {
             let chosen = resolved.rules.choose(&CallView::of(request), ask.hashed(), resolved.next_turn());
             resolved.healthy_target(&chosen)

@@ -1,6 +1,6 @@
-//! Log events and counters for what rarely happens during calls: failed attempts and retries.
+//! Log events and counters for rare events of calls: failed attempts and retries.
 //!
-//! What happens on every call is counted in [`crate::endpoint::EndpointStats`] and read from there.
+//! Events of every call are counted in [`crate::endpoint::EndpointStats`] and read from there.
 
 #[cfg(feature = "metrics")]
 use metrics::counter;

@@ -1,4 +1,5 @@
-//! What the calls of one service share in addition to its balancer: connections, latencies and the concurrency limit.
+//! The state that the calls of one service share in addition to its balancer: connections, latencies and the
+//! concurrency limit.
 //!
 //! A service that is called by its name has one [`Upstream`]; rules that lead to other services add one for each.
 //! [`CallTarget`] is what a single call uses.

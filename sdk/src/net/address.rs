@@ -13,13 +13,14 @@ pub struct Address {
     authority: Box<str>,
     socket: Option<SocketAddr>,
     https: bool,
-    /// What precedes the path of every request, for a server behind a reverse proxy; empty or `/path`.
+    /// The prefix of every request path, for a server behind a reverse proxy; empty or `/path`.
     path: Box<str>,
 }
 
 impl Address {
     /// Parses `http://host:port`, `host:port` or `host`, with 8500 as the default port; `https://host:port` for TLS,
-    /// with 8501 as the default port; and `unix:///path`. A path after the port precedes that of every request.
+    /// with 8501 as the default port; and `unix:///path`. A path after the port becomes the prefix of every request
+    /// path.
     ///
     /// # Errors
     /// [`Error::Config`] for other schemes and malformed text.
@@ -78,7 +79,7 @@ impl Address {
         &self.authority
     }
 
-    /// Returns what precedes the path of every request: nothing, or `/path`.
+    /// Returns the prefix of every request path: empty, or `/path`.
     #[doc(hidden)]
     #[must_use]
     pub fn path(&self) -> &str {

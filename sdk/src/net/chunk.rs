@@ -1,4 +1,4 @@
-//! The data of request bodies: chunks of a buffer or of a stream, and how much of it is known to come.
+//! The data of request bodies: chunks of a buffer or of a stream, and the size of the rest.
 
 use std::collections::VecDeque;
 

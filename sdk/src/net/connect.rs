@@ -21,9 +21,9 @@ use crate::error::Cause;
 const READ_BUFFER: usize = 128 * 1024;
 /// How much of a response an HTTP/2 server may send before it is read.
 const STREAM_WINDOW: u32 = 256 * 1024;
-/// How much of a request body waits for an HTTP/2 server that does not read it.
+/// How much of a request body is buffered for an HTTP/2 server that does not read it.
 const SEND_BUFFER: usize = 128 * 1024;
-/// The size of the headers of an HTTP/2 response, as RFC 9113 section 6.5.2 counts it.
+/// The maximum size of the headers of an HTTP/2 response, as RFC 9113 section 6.5.2 counts it.
 const HEADERS_MAX: u32 = 64 * 1024;
 
 /// Counts one open connection while it is held: in the pool and for its key.
@@ -64,7 +64,7 @@ pub enum ConnectError {
     Bound {
         /// The address that was not dialed.
         authority: String,
-        /// What is limited.
+        /// The limited resource.
         what: &'static str,
         /// The limit.
         max: usize,

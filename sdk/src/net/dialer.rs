@@ -66,7 +66,8 @@ impl Dialer {
         matches!(tokio::time::timeout(timeout, self.dial(authority, socket)).await, Ok(Ok(_)))
     }
 
-    /// Returns the dialer for another service, to which rules lead calls: with TLS, it expects that one's certificate.
+    /// Returns the dialer for another service, to which rules lead calls: with TLS, it expects the certificate of that
+    /// service.
     pub(crate) fn for_service(&self, service: &str) -> Self {
         match self {
             #[cfg(feature = "tls")]

@@ -1,8 +1,8 @@
 //! The connections of a pool, by key: the idle ones, and the number of open ones.
 //!
 //! Idle connections are reused last in, first out, so that a few stay warm and the others time out. A sweep closes
-//! those; it runs only while there are idle connections, or several to one HTTP/2 server. Used by [`super::Pool`] and, to return a connection, by
-//! [`super::PooledConnection`].
+//! those; it runs only while there are idle connections, or several to one HTTP/2 server. Used by [`super::Pool`] and,
+//! to return a connection, by [`super::PooledConnection`].
 
 use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, Hash, Hasher};
@@ -29,7 +29,7 @@ pub(super) struct IdleConnections<K, B> {
     _drop_guard: DropGuard,
 }
 
-/// Each call hashes its key twice. Keys are numbers of this process, so the hash need not resist chosen ones.
+/// Each call hashes its key twice. This process generates the keys, so the hash need not resist collision attacks.
 #[derive(Default)]
 struct KeyHasher(u64);
 

@@ -1,4 +1,4 @@
-//! The connection pool: the only one of the project.
+//! The connection pool.
 //!
 //! A connection returns to the pool when its response has ended, without a task per request. Requests over HTTP/2 share
 //! connections. The pool does not retry: it reports whether a connection was used before, and returns an unsent
@@ -42,7 +42,7 @@ impl<K: Copy + Eq + Hash + Send + 'static, B: RequestBody> Pool<K, B> {
         Self::pinging(settings, Ping::default())
     }
 
-    /// Builds an empty pool that checks silent HTTP/2 connections in its own rhythm.
+    /// Builds an empty pool that checks silent HTTP/2 connections with the given intervals.
     pub(crate) fn pinging(settings: PoolSettings, ping: Ping) -> Self {
         Self { shared: Arc::new(IdleConnections::new(settings, ping)) }
     }
@@ -167,7 +167,7 @@ impl<K: Copy + Eq + Hash + Send + 'static, B: RequestBody> Pool<K, B> {
         self.shared.retain(keep);
     }
 
-    /// Closes every idle connection. Those in use are kept when their response has ended.
+    /// Closes every idle connection. Connections in use return to the pool when their response has ended.
     pub fn clear(&self) {
         self.shared.clear();
     }

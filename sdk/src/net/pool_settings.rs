@@ -48,9 +48,9 @@ impl Default for PoolSettings {
 /// How a silent HTTP/2 connection is checked.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Ping {
-    /// The silence before a ping.
+    /// How long a connection is silent before a ping is sent.
     pub(crate) interval: Duration,
-    /// The time for its answer; then the connection is closed.
+    /// The time allowed for the acknowledgement; then the connection is closed.
     pub(crate) timeout: Duration,
 }
 

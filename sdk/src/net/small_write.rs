@@ -9,7 +9,7 @@ use std::task::{Context, Poll};
 
 use tokio::io::AsyncWrite;
 
-/// The most bytes that are copied.
+/// The maximum number of bytes that are copied.
 const JOINED_MAX: usize = 1024;
 
 /// As [`AsyncWrite::poll_write_vectored`], but one slice, or several short ones, become one plain write.

@@ -68,7 +68,7 @@ impl Tasks {
 
     /// Waits until no task is running.
     pub(crate) async fn wait(&self) {
-        // Cannot fail, because this is a sender.
+        // Cannot fail, because `self` keeps the channel open.
         let _ = self.0.subscribe().wait_for(|running| *running == 0).await;
     }
 }

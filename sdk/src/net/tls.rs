@@ -20,7 +20,7 @@ use tokio_rustls::client::TlsStream;
 use super::tls_options::TlsOptions;
 use crate::error::Error;
 
-/// The methods by which a verifier of certificates checks signatures: those of both kinds of verifiers, for a provider.
+/// Implements the signature methods of a client or server certificate verifier with a crypto provider.
 macro_rules! signature_methods {
     ($self:ident => $provider:expr) => {
         fn verify_tls12_signature(
@@ -91,9 +91,9 @@ impl TlsOptions {
             return Ok(store);
         }
         let mut files: Vec<PathBuf> = self.ca_file.iter().cloned().collect();
-        if let Some(folder) = &self.ca_path {
-            let failed = |error: io::Error| bad(format!("reading {}: {error}", folder.display()));
-            for entry in std::fs::read_dir(folder).map_err(failed)? {
+        if let Some(directory) = &self.ca_path {
+            let failed = |error: io::Error| bad(format!("reading {}: {error}", directory.display()));
+            for entry in std::fs::read_dir(directory).map_err(failed)? {
                 files.push(entry.map_err(failed)?.path());
             }
         }
@@ -104,7 +104,7 @@ impl TlsOptions {
         }
         if store.is_empty() {
             let files: Vec<String> = files.iter().map(|file| file.display().to_string()).collect();
-            return Err(bad(format!("no trusted certificate authority in: {}", files.join(", "))));
+            return Err(bad(format!("no trusted CA in: {}", files.join(", "))));
         }
         Ok(store)
     }
@@ -160,7 +160,7 @@ impl Tls {
         Ok(Self { config: Arc::new(config), server_name, verifiers })
     }
 
-    /// Builds it from a configuration that looks at the service in the certificate, not at the name of the server.
+    /// Wraps a configuration that verifies the service in the certificate, not the name of the server.
     pub(crate) fn with_verifiers(
         config: ClientConfig,
         verifiers: impl Fn(&str) -> Arc<dyn ServerCertVerifier> + Send + Sync + 'static,
@@ -168,7 +168,7 @@ impl Tls {
         Self { config: Arc::new(config), server_name: None, verifiers: Some(Arc::new(verifiers)) }
     }
 
-    /// Returns the TLS for another service, to which rules lead calls.
+    /// Returns the TLS configuration for another service, to which rules lead calls.
     pub(super) fn for_service(&self, service: &str) -> Self {
         let Some(verifiers) = &self.verifiers else { return self.clone() };
         let mut config = ClientConfig::clone(&self.config);

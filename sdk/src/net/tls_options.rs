@@ -8,9 +8,9 @@ use crate::error::Error;
 /// Settings of TLS to the registry's servers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TlsOptions {
-    /// Trusted certificate authorities, PEM. The platform's are trusted when neither this nor `ca_path` is set.
+    /// Trusted CAs, PEM. The platform's CAs are trusted when neither this nor `ca_path` is set.
     pub ca_file: Option<PathBuf>,
-    /// A folder of such files.
+    /// A directory of such files.
     pub ca_path: Option<PathBuf>,
     /// The client certificate, followed by its intermediate certificates, PEM.
     pub client_cert: Option<PathBuf>,

@@ -23,7 +23,7 @@ use super::chunk::{Chunk, size_hint};
 #[error("the request body stopped for {0:?}")]
 pub struct UploadStalled(pub Duration);
 
-/// The side of the connection.
+/// The connection's handle to the body.
 pub(super) struct SendingBody<B>(Arc<Mutex<State<B>>>);
 
 /// A frame that a connection sends.
@@ -31,13 +31,13 @@ type SentFrame<B> = Frame<Chunk<<B as Body>::Data>>;
 
 /// A body whose request was refused.
 pub(super) struct Reclaimed<B> {
-    /// What was sent already, or read ahead.
+    /// The frames that were already sent or read ahead.
     pub(super) frames: VecDeque<Frame<Bytes>>,
-    /// What has not been read yet.
+    /// The unread rest of the body.
     pub(super) rest: Option<B>,
 }
 
-/// The side of the call.
+/// The call's handle to the body.
 pub(crate) struct Upload<B>(Arc<Mutex<State<B>>>);
 
 struct State<B> {
@@ -52,23 +52,23 @@ struct State<B> {
     room: Option<usize>,
     step: Step,
     moved_at: Option<Instant>,
-    /// Whether the connection has dropped its side.
+    /// Whether the connection has dropped its handle.
     released: bool,
     /// Whether the request will not be repeated.
     settled: bool,
-    /// Whether the call has taken the body back and still holds its side. The connection waits meanwhile: a body that
+    /// Whether the call has taken the body back and still holds its handle. The connection waits meanwhile: a body that
     /// ends early would break the response that refused it.
     reclaimed: bool,
     /// The task of the connection, once it has waited.
     waker: Option<Waker>,
 }
 
-/// What the last read of the body found.
+/// The result of the last read of the body.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Step {
     /// A frame, or nothing was read yet: the connection has to continue.
     Moving,
-    /// Nothing: the caller has to continue.
+    /// No frame was available: the caller has to send more.
     Waiting,
     Ended,
     Failed,
@@ -92,7 +92,7 @@ impl<B> SendingBody<B> {
         })))
     }
 
-    /// Returns the side of the call.
+    /// Returns the call's handle.
     pub(super) fn upload(&self) -> Upload<B> {
         Upload(Arc::clone(&self.0))
     }
@@ -186,7 +186,7 @@ impl<B> Upload<B> {
         self.0.lock().step == Step::Failed
     }
 
-    /// States that the request will not be repeated, so that its body is dropped with the connection's side.
+    /// States that the request will not be repeated, so that its body is dropped with the connection's handle.
     pub(crate) fn settle(&self) {
         let mut state = self.0.lock();
         state.settled = true;

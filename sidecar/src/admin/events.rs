@@ -49,7 +49,7 @@ impl Events {
         Events { client, readers: Arc::new(Semaphore::new(READERS_MAX)), end }
     }
 
-    /// Answers with a stream of all events, or of those named by `?name=`.
+    /// Responds with a stream of all events, or of those named by `?name=`.
     pub(crate) async fn answer(&self, query: &str) -> Response<Body> {
         let params = match Params::parse(query) {
             Ok(params) => params,

@@ -1,4 +1,4 @@
-//! The answers of the admin port.
+//! The responses of the admin port.
 
 use std::convert::Infallible;
 
@@ -9,10 +9,10 @@ use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Full};
 use serde::Serialize;
 
-/// The body of an answer: complete, or a stream.
+/// The body of a response: complete, or a stream.
 pub(crate) type Body = UnsyncBoxBody<Bytes, Infallible>;
 
-/// Returns a plain text answer.
+/// Returns a plain text response.
 pub(crate) fn text(status: StatusCode, text: impl Into<Bytes>) -> Response<Body> {
     let mut response = Response::new(Full::new(text.into()).boxed_unsync());
     *response.status_mut() = status;

@@ -41,13 +41,13 @@ pub(crate) struct Admin {
     pub(crate) workers: Vec<Arc<Worker>>,
     /// The local application's registration.
     pub(crate) registration: RegistrationState,
-    /// How far a shutdown is.
+    /// The phase of the shutdown.
     pub(crate) phase: watch::Receiver<ShutdownPhase>,
     /// User events, for the local application.
     pub(crate) events: Events,
     /// The settings in effect.
     pub(crate) settings: Arc<RwLock<Value>>,
-    /// The identity for TLS with other services, if there is one.
+    /// The identity for mutual TLS, if there is one.
     pub(crate) mesh: Option<Mesh>,
 }
 

@@ -1,7 +1,7 @@
 //! Accepts and serves the client connections of one worker.
 //!
 //! HTTP/1.1 and HTTP/2 are distinguished by the first bytes, unless the upstream is raw TCP. A drain has two steps:
-//! first every answer asks its client to close the connection while the listeners stay open; then the listeners close
+//! first every response asks its client to close the connection while the listeners stay open; then the listeners close
 //! and the remaining requests finish. Run by `server`.
 
 use std::convert::Infallible;
@@ -52,9 +52,9 @@ const FIRST_BYTES_MAX: Duration = Duration::from_millis(500);
 const STREAMS_MAX: u32 = 1_024;
 /// How much of a request body an HTTP/2 client may send before an instance reads it.
 const STREAM_WINDOW: u32 = 256 * 1024;
-/// How much of an answer waits for an HTTP/2 client that does not read it.
+/// How much of a response is buffered for an HTTP/2 client that does not read it.
 const SEND_BUFFER: usize = 128 * 1024;
-/// The size of the headers of an HTTP/2 request, as RFC 9113 section 6.5.2 counts it.
+/// The maximum size of the headers of an HTTP/2 request, as RFC 9113 section 6.5.2 counts it.
 const HEADERS_MAX: u32 = 64 * 1024;
 
 /// A listener that a worker has to serve.
@@ -118,7 +118,7 @@ struct Port {
     expects_header: bool,
 }
 
-/// The targets of the open listeners, with the sign that one was closed.
+/// The targets of the open listeners, each with the token that is cancelled when it closes.
 type SharedTargets = Arc<Mutex<Vec<(Weak<ListenerTarget>, CancellationToken)>>>;
 
 impl Worker {
@@ -268,7 +268,7 @@ impl Worker {
         target: Arc<ListenerTarget>,
         expects_header: bool,
     ) -> io::Result<()> {
-        // The idle connections of HTTP/1 are the most, so only their part is in the future itself.
+        // Most connections are idle HTTP/1 connections, so the other cases are boxed to keep this future small.
         let ends = if expects_header { Box::pin(proxy_protocol::read(&mut socket)).await? } else { None };
         let address = ends.map_or(address, |ends| ends.source.ip());
         if let ListenerTarget::Upstream(local) = &*target {
@@ -335,7 +335,7 @@ impl Worker {
             Box::pin(answer(client, target, service, request, busy, report))
         });
         let ended = match protocol {
-            // Anything else is answered as a malformed request.
+            // hyper rejects any other protocol as a malformed request.
             ClientProtocol::Http1 | ClientProtocol::Other => {
                 let mut builder = http1::Builder::new();
                 // `ConnectionTracker` enforces the time limits, instead of a timer for each connection. hyper adds a date
@@ -381,7 +381,7 @@ impl Drop for Counted {
     }
 }
 
-/// Answers one request. Its future should stay below 7 KB: from there on it shares the allocator's pages with the read
+/// Handles one request. Its future should stay below 7 KB: from there on it shares the allocator's pages with the read
 /// buffers of hyper, and an idle connection holds 2 KB more.
 async fn answer(
     client: Arc<Client>,
@@ -447,7 +447,7 @@ async fn drive<C: Drain>(mut connection: Pin<&mut C>, state: &ConnectionState) -
         }
         let polled = connection.as_mut().poll(cx);
         if polled.is_pending() && signal == ShutdownSignal::Finish && !finishing {
-            // After the poll, so that a request that has already been received is answered first.
+            // After the poll, so that a request that has already been received is served first.
             finishing = true;
             connection.as_mut().finish();
             return connection.as_mut().poll(cx);

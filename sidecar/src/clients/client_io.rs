@@ -1,7 +1,7 @@
 //! The socket of a client, with the bytes that were read to detect the protocol: HTTP/1.1, or HTTP/2 with prior
 //! knowledge.
 //!
-//! Also writes the 1xx answers that hyper cannot send (`interim`). Used by `accept`.
+//! Also writes the 1xx responses that hyper cannot send (`interim`). Used by `accept`.
 
 use std::io;
 use std::pin::Pin;
@@ -21,7 +21,7 @@ use crate::ports::socket::Socket;
 /// The first bytes of an HTTP/2 client with prior knowledge (RFC 9113 section 3.4).
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
-/// A longer first word is no method.
+/// The maximum length of a method; a longer first word is not HTTP.
 const METHOD_MAX: usize = 256;
 
 /// The protocol of a client.
@@ -37,12 +37,12 @@ pub(crate) enum ClientProtocol {
 pub(crate) enum ClientStream {
     /// A socket without TLS.
     Plain(Socket),
-    /// Another service, with TLS.
+    /// A connection from another service, with mutual TLS.
     Mesh(MeshStream),
 }
 
 impl ClientStream {
-    /// Returns the name of the calling service, if it has proved it.
+    /// Returns the name of the calling service, if its certificate was verified.
     pub(crate) fn caller(&self) -> Option<&str> {
         match self {
             ClientStream::Plain(_) => None,
@@ -101,9 +101,9 @@ pub(crate) struct ClientIo {
     buffered: Bytes,
     socket: TokioIo<ClientStream>,
     state: Arc<ConnectionState>,
-    /// The 1xx answers that are being written.
+    /// The 1xx responses that are being written.
     interim: Bytes,
-    /// Whether hyper has no bytes of an earlier answer left to write.
+    /// Whether hyper has no bytes of an earlier response left to write.
     flushed: bool,
 }
 
@@ -136,13 +136,13 @@ impl ClientIo {
         (self.socket.into_inner(), ahead)
     }
 
-    /// Writes 1xx answers, if there are any and nothing has to be written before them.
+    /// Writes 1xx responses, if there are any and nothing has to be written before them.
     #[inline]
     fn poll_interim(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         if self.interim.is_empty() {
             match self.state.interim.take() {
                 None => return Poll::Ready(Ok(())),
-                // The rest of an earlier answer and the final answer cannot be told apart any more.
+                // The rest of an earlier response and the final response cannot be told apart any more.
                 Some(_) if !self.flushed => return Poll::Ready(Ok(())),
                 Some(interim) => self.interim = interim,
             }
@@ -157,7 +157,7 @@ impl ClientIo {
         Poll::Ready(Ok(()))
     }
 
-    /// Records whether the client takes what it is sent.
+    /// Records whether the write to the client was blocked.
     #[inline]
     fn wrote(&mut self, written: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
         self.flushed = false;

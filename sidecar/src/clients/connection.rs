@@ -31,7 +31,7 @@ pub(crate) enum ShutdownSignal {
 pub(crate) struct ConnectionState {
     signal: AtomicU8,
     waker: AtomicWaker,
-    /// Requests whose answers have not been sent completely.
+    /// Requests whose responses have not been sent completely.
     busy: AtomicU32,
     /// Changes with every activity that resets the idle time.
     activity: AtomicU32,
@@ -41,12 +41,12 @@ pub(crate) struct ConnectionState {
     blocked: AtomicBool,
     /// Whether the task of the connection is woken by the next signal.
     registered: AtomicBool,
-    /// The 1xx answers for the client.
+    /// The 1xx responses for the client.
     pub(crate) interim: Interim,
 }
 
 impl ConnectionState {
-    /// The present signal.
+    /// The current signal.
     #[inline]
     pub(crate) fn signal(&self) -> ShutdownSignal {
         match self.signal.load(Ordering::Relaxed) {
@@ -62,7 +62,7 @@ impl ConnectionState {
         self.registered.store(true, Ordering::Relaxed);
     }
 
-    /// The present signal. The calling task is woken when it changes.
+    /// The current signal. The calling task is woken when it changes.
     #[inline]
     pub(crate) fn poll_signal(&self, cx: &Context<'_>) -> ShutdownSignal {
         // A task keeps its waker, so it registers only after a wake-up.
@@ -128,7 +128,7 @@ impl RequestGuard {
 }
 
 impl RequestGuard {
-    /// Returns whether the client does not take what it is sent.
+    /// Returns whether writes to the client are blocked.
     #[inline]
     pub(crate) fn is_blocked(&self) -> bool {
         self.0.blocked.load(Ordering::Relaxed)
@@ -225,15 +225,15 @@ impl ConnectionTracker {
             if row.head > self.head_max || row.quiet > quiet_max {
                 row.state.send(ShutdownSignal::Drop);
             } else if row.quiet > self.quiet_max {
-                // A request that arrives at this moment is still answered.
+                // A request that arrives at this moment is still served.
                 row.state.send(ShutdownSignal::Finish);
             }
             true
         });
     }
 
-    /// Lets connections end when their clients expect it: HTTP/2 has a message for that. One of HTTP/1 ends with its next
-    /// answer, because a client may be sending a request on it at any time.
+    /// Lets connections end when their clients expect it: HTTP/2 sends GOAWAY. An HTTP/1 connection ends with its next
+    /// response, because a client may be sending a request on it at any time.
     pub(crate) fn finish_when_used(&self) {
         let rows = self.rows.lock();
         self.replaced.store(true, Ordering::Relaxed);
@@ -283,7 +283,7 @@ mod tests {
         assert_eq!(state.signal(), ShutdownSignal::Run);
         drop(busy);
         (0..5).for_each(|_| tracker.sweep());
-        assert_eq!(state.signal(), ShutdownSignal::Run, "idle time starts when the answer has been sent");
+        assert_eq!(state.signal(), ShutdownSignal::Run, "idle time starts when the response has been sent");
     }
 
     #[test]
@@ -313,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn an_order_reaches_those_who_come_later() {
+    fn a_signal_reaches_later_connections() {
         let tracker = tracker();
         let before = tracker.add(ConnectionKind::Http1);
         tracker.send(ShutdownSignal::Finish);

@@ -1,7 +1,7 @@
-//! Passes 1xx answers of an instance on to an HTTP/1.1 client, as RFC 9110 section 15.2 requires of a proxy.
+//! Passes 1xx responses of an instance on to an HTTP/1.1 client, as RFC 9110 section 15.2 requires of a proxy.
 //!
-//! hyper's server sends only `100 Continue`. So `client_io` writes these answers itself, between the bytes of hyper:
-//! after everything before them was flushed, and before the final answer. HTTP/2 has no such way around hyper; there
+//! hyper's server sends only `100 Continue`. So `client_io` writes these responses itself, between the bytes of hyper:
+//! after everything before them was flushed, and before the final response. HTTP/2 has no such way around hyper; there
 //! they are dropped.
 
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
@@ -11,19 +11,19 @@ use http::header::CONNECTION;
 use http::{HeaderMap, StatusCode};
 use parking_lot::Mutex;
 
-/// The maximum size of the answers that wait for one client.
+/// The maximum size of the responses that wait for one client.
 const WAITING_MAX: usize = 64 * 1024;
 
-/// The 1xx answers that wait for one client connection.
+/// The 1xx responses that wait for one client connection.
 #[derive(Debug, Default)]
 pub(crate) struct Interim {
-    /// Odd while a request waits for its final answer.
+    /// Odd while a request waits for its final response.
     exchange: AtomicU32,
     any: AtomicBool,
     waiting: Mutex<BytesMut>,
 }
 
-/// The request that a 1xx answer belongs to.
+/// The request that a 1xx response belongs to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Exchange(u32);
 
@@ -33,12 +33,12 @@ impl Interim {
         Exchange(self.exchange.fetch_add(1, Relaxed) + 1)
     }
 
-    /// States that the final answer of the present request has come, after which 1xx answers are dropped.
+    /// States that the final response of the present request has come, after which 1xx responses are dropped.
     pub(crate) fn end(&self) {
         self.exchange.fetch_add(1, Relaxed);
     }
 
-    /// Adds an answer. Returns false when it comes too late.
+    /// Adds a response. Returns false when it comes too late.
     pub(crate) fn add(&self, exchange: Exchange, status: StatusCode, headers: &HeaderMap) -> bool {
         if self.exchange.load(Relaxed) != exchange.0 {
             return false;
@@ -59,7 +59,7 @@ impl Interim {
         true
     }
 
-    /// Takes what is waiting.
+    /// Takes the encoded responses that are waiting.
     #[inline]
     pub(crate) fn take(&self) -> Option<Bytes> {
         if !self.any.load(Relaxed) {

@@ -96,7 +96,7 @@ fn addresses(parsed: &HeaderResult<'_>) -> io::Result<Option<Ends>> {
     })
 }
 
-/// Builds the header for a client; without its address, one that says so.
+/// Builds the header for a client; without addresses, the header declares them unknown.
 pub(crate) fn header(version: ProxyProtocol, ends: Option<Ends>) -> io::Result<Vec<u8>> {
     let ends = ends.map(|ends| (ends.source, ends.destination));
     match (version, ends) {

@@ -11,13 +11,13 @@ use crate::error::Error;
 /// The settings of calls to one service.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CallConfig {
-    /// Whether instances are called by TLS with certificates of the registry's authority.
+    /// Whether instances are called over mutual TLS with certificates of the registry's CA.
     pub mesh: bool,
-    /// Time to establish a connection to an instance; the general one if `None`.
+    /// Time to establish a connection to an instance; `None` selects the value of `timeouts`.
     pub connect_timeout: Option<Duration>,
-    /// Time for an instance to start its answer; the general one if `None`.
+    /// Time for an instance to start its response; `None` selects the value of `timeouts`.
     pub response_timeout: Option<Duration>,
-    /// Time for one attempt; the general one if `None`.
+    /// Time for one attempt; `None` selects the value of `timeouts`.
     pub try_timeout: Option<Duration>,
     /// Attempts of one request, the first included.
     pub attempts: u8,
@@ -81,14 +81,14 @@ impl Default for CallConfig {
 #[derive(Debug, Clone, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct CallsLayer {
-    /// Whether instances are called by TLS with certificates of the registry's authority, as those behind an `[inbound]`
-    /// port with `mesh`, or behind an Envoy of Consul's mesh. Needs `service.name`, the identity of the caller. Default:
-    /// false.
+    /// Whether instances are called over mutual TLS with certificates of the registry's CA, as those behind an
+    /// `[inbound]` port with `mesh`, or behind an Envoy of Consul's mesh. Needs `service.name`, the identity of the
+    /// caller. Default: false.
     mesh: Option<bool>,
     /// Time to establish a connection to an instance. Default: `timeouts.connect`.
     #[schemars(with = "Option<String>")]
     connect_timeout: Option<Time>,
-    /// Time for an instance to start its answer; it begins again while the request body moves. Default:
+    /// Time for an instance to start its response; it begins again while the request body moves. Default:
     /// `timeouts.response_header`.
     #[schemars(with = "Option<String>")]
     response_timeout: Option<Time>,

@@ -1,6 +1,6 @@
 //! Reads a settings file, TOML or JSON, into a layer.
 //!
-//! An error names the file and the key; an unknown key is one, and the nearest known key is suggested.
+//! An error names the file and the key; an unknown key is an error, and the nearest known key is suggested.
 
 use std::path::Path;
 

@@ -34,7 +34,7 @@ pub struct Flags {
     #[arg(long, value_name = "NAME", env = "CALLBOARD_SIDECAR_DATACENTER")]
     datacenter: Option<String>,
 
-    /// Folder for the last known catalog, used when no control node is available at the start
+    /// Directory for the last known catalog, used when no control node is available at the start
     #[arg(long, value_name = "DIR", env = "CALLBOARD_SIDECAR_CACHE_DIR")]
     cache_dir: Option<PathBuf>,
 
@@ -74,7 +74,7 @@ pub struct Flags {
     )]
     meta: Vec<String>,
 
-    /// Path of the application that must answer with a 2xx status, such as /health
+    /// Path of the application that must respond with a 2xx status, such as /health
     #[arg(long, value_name = "PATH", env = "CALLBOARD_SIDECAR_CHECK_HTTP", help_heading = "Local application")]
     check_http: Option<String>,
 
@@ -129,7 +129,7 @@ pub struct Flags {
     #[arg(long, value_name = "TIME", env = "CALLBOARD_SIDECAR_CONNECT_TIMEOUT", help_heading = "Timeouts")]
     connect_timeout: Option<Time>,
 
-    /// Time for an instance to start its answer [default: 1m]
+    /// Time for an instance to start its response [default: 1m]
     #[arg(long, value_name = "TIME", env = "CALLBOARD_SIDECAR_RESPONSE_TIMEOUT", help_heading = "Timeouts")]
     response_timeout: Option<Time>,
 
@@ -221,8 +221,8 @@ mod tests {
 
     #[test]
     fn flags_override_the_file() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("sidecar.json");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("sidecar.json");
         std::fs::write(
             &path,
             r#"{"threads": 3, "domain": "mesh.", "outbound": "9100", "service": {"name": "a", "port": 1}}"#,

@@ -32,9 +32,9 @@ pub(crate) struct Layer {
     pub(crate) token: Option<String>,
     /// File with the token for the control nodes.
     pub(crate) token_file: Option<PathBuf>,
-    /// Datacenter to query. Default: that of the control node.
+    /// Datacenter to query. Default: the control node's datacenter.
     pub(crate) datacenter: Option<String>,
-    /// Folder for the last known catalog, used when no control node is available at the start.
+    /// Directory for the last known catalog, used when no control node is available at the start.
     pub(crate) cache_dir: Option<PathBuf>,
     /// The local application to register.
     #[serde(default)]
@@ -89,7 +89,7 @@ pub(crate) struct ServiceLayer {
     pub(crate) port: Option<u16>,
     /// Id of the instance. Default: generated.
     pub(crate) id: Option<String>,
-    /// Address for callers. Default: that of the node.
+    /// Address for callers. Default: the node's address.
     pub(crate) address: Option<String>,
     /// Tags.
     #[serde(default)]
@@ -97,7 +97,7 @@ pub(crate) struct ServiceLayer {
     /// Free key-value pairs.
     #[serde(default)]
     pub(crate) meta: BTreeMap<String, String>,
-    /// Path of the application that must answer with a 2xx status, such as `/health`.
+    /// Path of the application that must respond with a 2xx status, such as `/health`.
     pub(crate) check_http: Option<String>,
     /// Whether the port must accept connections. Default: false.
     pub(crate) check_tcp: Option<bool>,
@@ -129,8 +129,7 @@ pub(crate) struct InboundLayer {
     protocol: Option<Parsed<Protocol>>,
     /// Concurrent requests; further ones are refused with 503, and their callers try another instance. Default: no limit.
     requests_max: Option<u32>,
-    /// Whether callers need a certificate of the registry's authority, and the permission of its intentions. Default:
-    /// false.
+    /// Whether callers need a certificate of the registry's CA, and the permission of its intentions. Default: false.
     #[serde(default)]
     mesh: bool,
     /// Where the application listens: `ADDRESS:PORT` or `unix:/PATH`. Default: `service.port` on 127.0.0.1.
@@ -247,7 +246,7 @@ pub(crate) struct TimeoutsLayer {
     /// Time for a client to send the head of a request. Default: `30s`.
     #[schemars(with = "Option<String>")]
     pub(crate) request_header: Option<Time>,
-    /// Time for an instance to start its answer; it begins again while the request body moves. Default: `1m`.
+    /// Time for an instance to start its response; it begins again while the request body moves. Default: `1m`.
     #[schemars(with = "Option<String>")]
     pub(crate) response_header: Option<Time>,
     /// Time for one attempt, after which a repeatable request is also sent to another instance. Default: no limit.
@@ -256,8 +255,8 @@ pub(crate) struct TimeoutsLayer {
     /// Time after which an idle client connection or tunnel is closed. Default: `10m`.
     #[schemars(with = "Option<String>")]
     pub(crate) idle: Option<Time>,
-    /// Time that a body may stand still: an answer that the instance stops sending, or the client stops reading.
-    /// Default: that of `idle`.
+    /// Time that a body may stand still: a response that the instance stops sending, or the client stops reading.
+    /// Default: the value of `idle`.
     #[schemars(with = "Option<String>")]
     pub(crate) stream_idle: Option<Time>,
     /// Time that the first request to a service waits for its instances. Default: `3s`.

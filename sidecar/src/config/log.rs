@@ -27,12 +27,12 @@ pub struct LogConfig {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum LoggedRequests {
-    /// None.
+    /// No requests.
     None,
-    /// Those that fail, stay unanswered, or are cut off.
+    /// Requests that fail, stay unanswered, or are cut off.
     #[default]
     Errors,
-    /// All.
+    /// All requests.
     All,
 }
 
@@ -40,10 +40,10 @@ pub enum LoggedRequests {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum LogFormat {
-    /// For people.
+    /// Human-readable text.
     #[default]
     Text,
-    /// For programs: an object on each line.
+    /// A JSON object on each line.
     Json,
 }
 

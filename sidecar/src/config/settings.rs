@@ -60,7 +60,7 @@ impl Default for Config {
 }
 
 impl Config {
-    /// Returns whether connections use certificates of the registry's authority.
+    /// Returns whether connections use certificates of the registry's CA.
     pub(crate) fn uses_mesh(&self) -> bool {
         self.inbound.as_ref().is_some_and(|inbound| inbound.mesh)
             || self.outbound.as_ref().is_some_and(|outbound| outbound.calls.mesh)
@@ -100,7 +100,7 @@ pub struct ControlConfig {
     pub token: Option<String>,
     /// The datacenter to query; by default the control node's own.
     pub datacenter: Option<String>,
-    /// The folder for the last known catalog, which serves a start without a control node.
+    /// The directory for the last known catalog, which serves a start without a control node.
     pub cache_dir: Option<PathBuf>,
 }
 
@@ -130,7 +130,7 @@ pub struct ServiceConfig {
     pub tags: Vec<String>,
     /// Free key-value pairs.
     pub meta: BTreeMap<String, String>,
-    /// A path that must answer with a 2xx status.
+    /// A path that must respond with a 2xx status.
     pub check_http: Option<String>,
     /// Whether the port must accept connections.
     pub check_tcp: bool,
@@ -155,7 +155,7 @@ pub struct InboundConfig {
     pub protocol: Protocol,
     /// Concurrent requests; further ones are refused.
     pub requests_max: u32,
-    /// Whether callers need a certificate of the registry's authority, and the permission of its intentions.
+    /// Whether callers need a certificate of the registry's CA, and the permission of its intentions.
     pub mesh: bool,
     /// Where the application listens; `port` of the service on 127.0.0.1 if `None`.
     pub application: Option<ListenAddress>,
@@ -187,13 +187,13 @@ pub struct Timeouts {
     pub connect: Duration,
     /// From the first to the last byte of a request head; enforced within twice this time.
     pub request_header: Duration,
-    /// From sending a request to the head of its answer.
+    /// From sending a request to the head of its response.
     pub response_header: Duration,
     /// One attempt. Afterwards a repeatable request is also sent to another instance. `None`: no separate limit.
     pub per_try: Option<Duration>,
     /// The idle time of client connections and tunnels.
     pub idle: Duration,
-    /// How long a body may stand still: an answer that the instance stops sending, or the client stops reading.
+    /// How long a body may stand still: a response that the instance stops sending, or the client stops reading.
     pub stream_idle: Duration,
     /// The maximum wait for the first catalog data of a service that was just opened on the outbound port.
     pub discover: Duration,

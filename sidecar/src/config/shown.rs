@@ -11,7 +11,8 @@ use super::settings::{Config, InboundConfig, ServiceConfig, Timeouts};
 use super::upstream::{Hash, HashBy, Policy, Protocol, UpstreamConfig};
 
 impl Config {
-    /// Returns the settings as the content of a settings file: every default is filled in, what has no limit is left out.
+    /// Returns the settings as the content of a settings file: every default is filled in, and unset limits are left
+    /// out.
     #[must_use]
     pub fn to_json(&self) -> Value {
         let outbound = self.outbound.as_ref();

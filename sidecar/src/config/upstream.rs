@@ -83,7 +83,7 @@ pub enum Policy {
     LeastRequest,
     /// Of two random instances, the one with the lower expected latency.
     PeakEwma,
-    /// An instance that recently reported low load; peak EWMA among instances that do not answer probes.
+    /// An instance that recently reported low load; peak EWMA among instances that do not respond to probes.
     #[default]
     Prequal,
     /// The same key goes to the same instance.

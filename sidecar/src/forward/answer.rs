@@ -1,7 +1,7 @@
-//! The answer for a failure: a status, a header with the kind of failure, and a text that names the service and the
+//! The response for a failure: a status, a header with the kind of failure, and a text that names the service and the
 //! reason.
 //!
-//! A gRPC client reads only `grpc-status`, so its answer has that and the text as `grpc-message`.
+//! A gRPC client reads only `grpc-status`, so its response has that and the text as `grpc-message`.
 
 use std::fmt::{Display, Write as _};
 
@@ -32,7 +32,7 @@ impl AnswerForm {
 }
 
 impl Failure {
-    /// Builds the answer.
+    /// Builds the response.
     pub(crate) fn answer(self, form: AnswerForm, text: impl Display) -> Response<ResponseBody> {
         let mut response = match form {
             AnswerForm::Http => {

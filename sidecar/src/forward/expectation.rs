@@ -12,25 +12,25 @@ use std::time::Duration;
 use futures_util::task::AtomicWaker;
 use tokio::time::Sleep;
 
-/// How long a body waits for an instance that does not know the expectation.
+/// How long a body waits for an instance that ignores `Expect`.
 const PATIENCE: Duration = Duration::from_secs(1);
 
 const OPEN: u8 = 0;
 const ASKED: u8 = 1;
 const OVER: u8 = 2;
 
-/// The final answer has been sent without the body.
+/// The final response has been sent without the body.
 #[derive(Debug, thiserror::Error)]
-#[error("the instance has answered without the request body")]
+#[error("the instance has responded without the request body")]
 pub(crate) struct NotWanted;
 
-/// The side of the request body.
+/// Delays the request body until the instance asks for it.
 pub(super) struct Expectation {
     shared: Arc<Shared>,
     patience: Option<Pin<Box<Sleep>>>,
 }
 
-/// The side of the answer. Dropping it ends the wait of the body.
+/// Reports the instance's `100 Continue` to the request body. Dropping it ends the body's wait.
 pub(super) struct Asked(Arc<Shared>);
 
 #[derive(Default)]
@@ -39,14 +39,14 @@ struct Shared {
     waker: AtomicWaker,
 }
 
-/// Makes both sides.
+/// Creates the two connected halves.
 pub(super) fn expectation() -> (Expectation, Asked) {
     let shared = Arc::<Shared>::default();
     (Expectation { shared: Arc::clone(&shared), patience: None }, Asked(shared))
 }
 
 impl Expectation {
-    /// Waits until the instance asks for the body, or does not in time.
+    /// Waits until the instance asks for the body, or until `PATIENCE` has passed.
     pub(super) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), NotWanted>> {
         self.shared.waker.register(cx.waker());
         match self.shared.state.load(Relaxed) {

@@ -1,4 +1,4 @@
-//! The kinds of failure that the sidecar itself answers, and the status of each. The only place that chooses a status.
+//! The kinds of failure that the sidecar itself reports, and the status of each. The only place that chooses a status.
 
 use http::StatusCode;
 
@@ -17,9 +17,9 @@ pub(crate) enum Failure {
     NoEndpoint,
     /// No instance accepted a connection.
     Connect,
-    /// The connection ended before the answer.
+    /// The connection ended before the response.
     Reset,
-    /// The answer did not start in time.
+    /// The response did not start in time.
     Timeout,
     /// The application behind the inbound port is shutting down.
     Closing,
@@ -29,7 +29,7 @@ pub(crate) enum Failure {
     ClientTimeout,
     /// The request uses a part of the protocol that cannot be forwarded.
     Unsupported,
-    /// The answer of the instance cannot be forwarded.
+    /// The response of the instance cannot be forwarded.
     BadAnswer,
     /// The intentions do not allow the caller's request.
     Denied,
@@ -89,7 +89,7 @@ impl Failure {
         }
     }
 
-    /// The status of the answer.
+    /// The status of the response.
     pub(crate) fn status(self) -> StatusCode {
         match self {
             Failure::BadRequest => StatusCode::BAD_REQUEST,
@@ -102,12 +102,13 @@ impl Failure {
             Failure::ClientTimeout => StatusCode::REQUEST_TIMEOUT,
             Failure::Unsupported => StatusCode::NOT_IMPLEMENTED,
             Failure::Denied => StatusCode::FORBIDDEN,
-            // What nginx logs for it, and log tools know.
+            // nginx logs 499 for this case, so log tools recognize it.
             Failure::Cancelled => StatusCode::from_u16(499).unwrap_or(StatusCode::BAD_REQUEST),
         }
     }
 
-    /// The status for a gRPC client: the one that it would derive from the HTTP status, but a timeout is named.
+    /// The status for a gRPC client: gRPC's mapping of the HTTP status, except that timeouts and cancellations have
+    /// their own codes.
     pub(super) fn grpc_status(self) -> u16 {
         match self {
             Failure::BadRequest => 13,

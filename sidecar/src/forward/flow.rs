@@ -1,4 +1,4 @@
-//! What passes through one raw connection or tunnel, and what that says about its instance.
+//! Counts the bytes of one raw connection or tunnel, and derives the outcome for its instance.
 //!
 //! An accepted connection proves little: the inbound port of an instance accepts it before it finds its application
 //! dead. So the outcome depends on how the connection goes on. Filled by `tunnel`.
@@ -41,7 +41,7 @@ impl Side {
 pub(crate) struct Flow<'a> {
     state: &'a ConnectionState,
     counters: &'a Counters,
-    /// By the side that sent them.
+    /// Indexed by the sending side.
     bytes: [AtomicU64; 2],
     broken: OnceLock<(Side, String)>,
 }

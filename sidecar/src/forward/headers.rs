@@ -75,8 +75,8 @@ pub(crate) fn join_cookies(headers: &mut HeaderMap) {
     }
 }
 
-/// Returns the protocols of an `Upgrade` header that instances may switch to. A change of the HTTP version concerns only
-/// one hop; the sidecar does not take it, so the request stays as it is (RFC 9110 section 7.8).
+/// Returns the protocols of an `Upgrade` header that instances may switch to. A change of the HTTP version concerns
+/// only one hop; the sidecar declines it, so the request stays as it is (RFC 9110 section 7.8).
 fn end_to_end_protocols(value: HeaderValue) -> Option<HeaderValue> {
     let text = value.to_str().ok()?;
     let concerns_hop = |protocol: &str| {
@@ -99,7 +99,7 @@ fn strip_connection(headers: &mut HeaderMap) -> Option<HeaderValue> {
             .iter()
             .filter_map(|value| value.to_str().ok())
             .flat_map(|text| text.split(',').map(str::trim))
-            // Most messages say only one of these, and neither names a header that is removed nowhere else.
+            // The two common options need no parsing: `Keep-Alive` is removed below, and `close` is not a header.
             .filter(|name| !name.eq_ignore_ascii_case("keep-alive") && !name.eq_ignore_ascii_case("close"))
             .filter_map(|name| HeaderName::from_bytes(name.as_bytes()).ok())
             .filter(|name| !is_end_to_end(name))

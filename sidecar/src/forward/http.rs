@@ -1,4 +1,4 @@
-//! Forwards one HTTP request through the SDK and returns the answer.
+//! Forwards one HTTP request through the SDK and returns the response.
 //!
 //! Bodies and trailers are streamed unchanged in both directions. An upgrade (WebSocket) is offered to the instance;
 //! when it accepts, the two connections are joined. Called by `accept` and `outbound`.
@@ -31,7 +31,7 @@ use crate::telemetry::report::Report;
 use crate::upstreams::upstream::{UpstreamBody, WorkerUpstream};
 use crate::workers::worker::Client;
 
-/// What is needed of a request to return its answer.
+/// The parts of a request that are needed to build its response.
 struct Exchange<'a> {
     local: &'a Arc<WorkerUpstream>,
     client: &'a Client,
@@ -42,7 +42,7 @@ struct Exchange<'a> {
     asked: Option<Asked>,
 }
 
-/// Sends a request to an instance of the upstream and returns the answer for the client.
+/// Sends a request to an instance of the upstream and returns the response for the client.
 pub(crate) async fn forward(
     local: &Arc<WorkerUpstream>,
     client: &Client,
@@ -75,7 +75,7 @@ pub(crate) async fn forward(
     if !to_http2 {
         prepare_http1(&mut request, wanted);
     }
-    // RFC 9110 section 15.2: an HTTP/1.0 client must not get a 1xx answer.
+    // RFC 9110 section 15.2: an HTTP/1.0 client must not get a 1xx response.
     if !to_http2 && version == Version::HTTP_11 {
         exchange.observe_interim(&mut request);
     }
@@ -103,7 +103,7 @@ fn prepare_http1(request: &mut Request<RequestBody>, upgrade: Option<HeaderValue
     if let Some(protocol) = upgrade {
         set_upgrade(request.headers_mut(), protocol);
     } else if has_header(request.headers(), &TE) {
-        // RFC 9110 section 10.1.4: the header concerns one hop, and says so.
+        // RFC 9110 section 10.1.4: a sender of `TE` must also list it in `Connection`.
         request.headers_mut().insert(CONNECTION, HeaderValue::from_static("te"));
     }
 }
@@ -158,7 +158,7 @@ fn failure_of(error: &CallError) -> Failure {
 }
 
 impl Exchange<'_> {
-    /// Answers a call that has no response. The inbound port also tells its caller how far the request came.
+    /// Builds the response for a failed call. The inbound port also tells its caller whether the request was delivered.
     #[cold]
     fn fail(&self, error: &CallError) -> Response<ResponseBody> {
         let failure = failure_of(error);
@@ -206,7 +206,7 @@ impl Exchange<'_> {
 
     fn respond(mut self, mut response: Response<UpstreamBody>) -> Response<ResponseBody> {
         if let Some(codings) = headers::unsupported_coding(response.headers()) {
-            let text = format_args!("the answer has the transfer coding {codings:?}, which was not asked for");
+            let text = format_args!("the response has the transfer coding {codings:?}, which was not asked for");
             return self.refuse(Failure::BadAnswer, text);
         }
         let agreed = headers::strip_response(response.headers_mut());

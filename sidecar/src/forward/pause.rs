@@ -1,4 +1,4 @@
-//! Limits the time that a body stands still. A body that moves may last as long as it likes.
+//! Limits the time between two frames of a body. The total time is not limited.
 //!
 //! A timer exists only for a body that has to be waited for, and is set anew only when it fires. So a pause is noticed
 //! after one to two times the limit.
@@ -10,12 +10,12 @@ use std::time::Duration;
 
 use tokio::time::{Instant, Sleep};
 
-/// The instance stopped in the middle of its answer.
+/// The instance stopped in the middle of its response.
 #[derive(Debug, thiserror::Error)]
 #[error("the instance sent nothing for {0:?}")]
 pub(crate) struct Stalled(Duration);
 
-/// The time that one body may stand still.
+/// The idle timeout of one body.
 pub(super) struct Pause {
     max: Duration,
     timer: Option<Pin<Box<Sleep>>>,

@@ -1,9 +1,8 @@
 //! The body of a request to an instance. It is read to its end even when no instance takes it.
 //!
-//! The SDK drops a body that it does not need: there is no instance, or the instance answered early. The rest is read
-//! while the answer is sent, because closing the connection with unread data could destroy the answer; see [`discard`].
-//! The control node does the same for its own requests, where it knows the end of the handler; here only the drop shows
-//! it.
+//! The SDK drops a body that it does not need: there is no instance, or the instance responded early. The rest is read
+//! while the response is sent, because closing the connection with unread data could destroy the response; see
+//! [`discard`]. Reading begins when the body is dropped.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -32,7 +31,7 @@ pub(crate) struct RequestBody {
     awaits_continue: bool,
     /// Set until the instance asks for the body.
     expectation: Option<Expectation>,
-    /// The connection is busy while the client sends, even after the answer.
+    /// The connection is busy while the client sends, even after the response.
     busy: Option<RequestGuard>,
 }
 

@@ -1,5 +1,5 @@
-//! The body of an answer to the client: the stream of an instance, or a short text of the sidecar. Never boxed or
-//! buffered. Its connection counts as busy while it exists.
+//! The body of a response to the client: the stream of an instance, or a short text of the sidecar. Its connection
+//! counts as busy while it exists.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -21,13 +21,13 @@ use crate::upstreams::upstream::UpstreamBody;
 /// A response body.
 pub(crate) struct ResponseBody(Box<Parts>);
 
-/// In a box, because an answer is moved many times.
+/// In a box, because a response is moved many times.
 struct Parts {
     kind: Kind,
     busy: Option<RequestGuard>,
     /// Whether the instance is read only while the client reads. HTTP/2 has windows for that.
     paced: bool,
-    /// The outcome of a failure that the sidecar itself answers.
+    /// The outcome of a failure that the sidecar itself reports.
     outcome: Option<CallOutcome>,
     report: Option<Box<Report>>,
 }
@@ -39,7 +39,7 @@ enum Kind {
     Stream {
         body: UpstreamBody,
         pause: Pause,
-        /// The request body may still wait to be asked for; it is not needed after the answer.
+        /// The request body may still wait to be asked for; it is not needed after the response.
         _asked: Option<Asked>,
     },
 }
@@ -64,7 +64,7 @@ impl ResponseBody {
         ResponseBody::new(Kind::Stream { body, pause: Pause::new(pause_max), _asked: asked })
     }
 
-    /// States the outcome of a failure that the sidecar itself answers.
+    /// States the outcome of a failure that the sidecar itself reports.
     pub(super) fn set_outcome(&mut self, outcome: CallOutcome) {
         self.0.outcome = Some(outcome);
     }

@@ -12,7 +12,7 @@ use super::request_body::RequestBody;
 /// Converts the target, the version and the framing. `version` is the client's.
 ///
 /// # Errors
-/// What is wrong with the request.
+/// A description of the defect in the request.
 pub(super) fn normalize(
     request: &mut Request<RequestBody>,
     version: Version,

@@ -35,7 +35,7 @@ pub(crate) enum ConnectError {
     /// The service has no instance that may be called.
     #[error(transparent)]
     NoEndpoint(#[from] NoEndpoint),
-    /// Every endpoint that was tried refused, reset the connection or did not answer.
+    /// Every endpoint that was tried refused, reset the connection or did not respond.
     #[error("connecting to {service} failed: {attempts}")]
     Failed {
         /// The service.
@@ -46,7 +46,7 @@ pub(crate) enum ConnectError {
 }
 
 impl ConnectError {
-    /// The kind of failure, for the answer and the counters.
+    /// The kind of failure, for the response and the counters.
     pub(crate) fn failure(&self) -> Failure {
         match self {
             ConnectError::NoEndpoint(_) => Failure::NoEndpoint,
@@ -86,7 +86,7 @@ impl Attempts<'_> {
                 }
                 Ok(Err(error)) => self.failed(picked, Outcome::ConnectFailed, error),
                 Err(_) => {
-                    let reason = format!("no answer within {:?}", upstream.timeouts.connect);
+                    let reason = format!("no response within {:?}", upstream.timeouts.connect);
                     self.failed(picked, Outcome::ConnectFailed, reason);
                 }
             }
@@ -119,7 +119,7 @@ pub(crate) struct Client {
     pub(crate) socket: Socket,
     /// The bytes that were read from it already.
     pub(crate) ahead: Bytes,
-    /// Its address as a load balancer has told it.
+    /// The addresses from the PROXY protocol header, if there was one.
     pub(crate) ends: Option<Ends>,
     pub(crate) address: IpAddr,
 }

@@ -10,15 +10,15 @@ pub(crate) static PARENT: HeaderName = HeaderName::from_static("traceparent");
 /// The value of [`PARENT`].
 #[derive(Debug, Clone)]
 pub(crate) enum Parent {
-    /// The request has it.
+    /// The header of the client's request.
     Given(HeaderValue),
-    /// It is added when the request is sent.
+    /// A new trace, whose header is added when the request is sent.
     Started([u8; 55]),
 }
 
 impl Parent {
-    /// The trace of a request. With a `share`, a missing one is started, and marked as sampled in so many percent of the
-    /// cases.
+    /// The trace of a request. With a `share`, a missing one is started, and marked as sampled with that probability in
+    /// percent.
     pub(crate) fn of(headers: &HeaderMap, share: Option<u8>) -> Option<Parent> {
         if let Some(given) = find_header(headers, &PARENT) {
             return Some(Parent::Given(given.clone()));

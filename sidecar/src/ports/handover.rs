@@ -30,10 +30,10 @@ const REPLACES: &str = "CALLBOARD_SIDECAR_REPLACES";
 const SEND_MAX: Duration = Duration::from_secs(10);
 /// How long the new process may take to open its services.
 const READY_MAX: Duration = Duration::from_secs(60);
-/// The longest message: a sign and the name of a port.
+/// The maximum length of a message: a tag byte and the name of a port.
 const MESSAGE_MAX: usize = 1_024;
 
-/// The sign of a socket of this process, of one that the service manager holds as well, and of the end.
+/// Tag bytes: a socket of this process, a socket that the service manager also holds, and the end of the list.
 const OWN: u8 = b'=';
 const SHARED: u8 = b'+';
 const END: u8 = b'.';
@@ -46,17 +46,17 @@ pub(crate) struct Successor {
 }
 
 impl Successor {
-    /// Starts the program again, with the same arguments, and sends it the sockets.
+    /// Starts the binary again, with the same arguments, and sends it the sockets.
     pub(crate) fn start<'a>(sockets: impl IntoIterator<Item = (String, &'a BoundSocket)>) -> io::Result<Successor> {
         let (ours, theirs) = socketpair(AddressFamily::UNIX, SocketType::SEQPACKET, SocketFlags::CLOEXEC, None)?;
         set_socket_timeout(&ours, Timeout::Send, Some(SEND_MAX))?;
         let mut arguments = std::env::args_os();
-        // As it was called, so that a link to the newest version leads to that one.
+        // Use the path by which this process was started, so that an updated symbolic link selects the new version.
         let program = arguments.next().ok_or(io::ErrorKind::NotFound)?;
         let mut command = Command::new(program);
         command.args(arguments).env(REPLACES, std::process::id().to_string()).stdin(Stdio::from(theirs));
         let child = command.spawn()?;
-        // The command holds the other end, whose close tells the end of the process.
+        // The command holds a copy of the other socket, which would hide the exit of the new process.
         drop(command);
         for (name, socket) in sockets {
             let sign = if socket.is_shared { SHARED } else { OWN };
@@ -66,17 +66,17 @@ impl Successor {
         Ok(Successor { child, link: asynchronous(ours)?, is_ready: false })
     }
 
-    /// Its process id; none when it has ended.
+    /// The ID of the new process; none when it has ended.
     pub(crate) fn pid(&self) -> Option<u32> {
         self.child.id()
     }
 
-    /// Returns whether it accepts connections.
+    /// Returns whether the new process accepts connections.
     pub(crate) fn is_ready(&self) -> bool {
         self.is_ready
     }
 
-    /// Waits until it accepts connections; forever without one.
+    /// Waits until the new process accepts connections; never returns if there is no new process.
     pub(crate) async fn ready(successor: &mut Option<Successor>) -> io::Result<()> {
         let Some(successor) = successor else { return pending().await };
         let mut message = [0; 1];
@@ -92,7 +92,7 @@ impl Successor {
         Err(failed)
     }
 
-    /// Lets it register the instance with this ID; empty without one.
+    /// Lets the new process register the instance. The ID is empty if there is no registration.
     pub(crate) async fn release(mut self, instance: &str) -> io::Result<()> {
         self.link.write_all(format!("{}{instance}", char::from(END)).as_bytes()).await
     }
@@ -101,7 +101,7 @@ impl Successor {
 impl Drop for Successor {
     fn drop(&mut self) {
         if !self.is_ready {
-            // It would serve beside this process. Fails if it has ended.
+            // Otherwise both processes would serve. Killing fails only if the new process has already ended.
             let _ = self.child.start_kill();
         }
     }
@@ -127,7 +127,7 @@ impl Predecessor {
         Ok(Some(Predecessor { link }))
     }
 
-    /// Receives its listening sockets.
+    /// Receives the listening sockets of the old process.
     pub(crate) fn sockets(&self) -> io::Result<Vec<(String, BoundSocket)>> {
         let mut sockets = Vec::new();
         loop {
@@ -149,8 +149,8 @@ impl Predecessor {
         }
     }
 
-    /// Tells it that this process accepts connections, and waits until it accepts no more. Returns the ID of the instance
-    /// that it had registered, if there is one.
+    /// Tells the old process that this process accepts connections, and waits until it accepts no more. Returns the ID
+    /// of the instance that it had registered, if there is one.
     pub(crate) async fn take_over(self) -> io::Result<Option<String>> {
         let mut link = asynchronous(self.link)?;
         link.write_all(&[OWN]).await?;

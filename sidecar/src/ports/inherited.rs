@@ -43,7 +43,7 @@ impl Inherited {
             };
             match socket {
                 Some(socket) => inherited.add(String::new(), socket),
-                None => tracing::warn!(number, "a socket of the service manager is no listening stream; not used"),
+                None => tracing::warn!(number, "a socket of the service manager is not a listening stream; ignored"),
             }
         }
         inherited

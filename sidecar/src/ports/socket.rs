@@ -31,7 +31,7 @@ impl Socket {
         }
     }
 
-    /// Reads what is there.
+    /// Reads the available bytes without waiting.
     pub(crate) fn try_read(&self, buffer: &mut [u8]) -> io::Result<usize> {
         match self {
             Socket::Tcp(socket) => socket.try_read(buffer),
@@ -39,7 +39,7 @@ impl Socket {
         }
     }
 
-    /// Writes what fits.
+    /// Writes as many bytes as possible without waiting.
     pub(crate) fn try_write(&self, bytes: &[u8]) -> io::Result<usize> {
         match self {
             Socket::Tcp(socket) => socket.try_write(bytes),
@@ -63,7 +63,7 @@ impl Socket {
         Ok(())
     }
 
-    /// Ends the direction to the other side; the other direction stays open.
+    /// Shuts down writing; reading remains possible.
     pub(crate) fn end_writing(&self) -> io::Result<()> {
         match self {
             Socket::Tcp(socket) => SockRef::from(socket).shutdown(Shutdown::Write),
@@ -71,7 +71,7 @@ impl Socket {
         }
     }
 
-    /// Makes the end of the socket a reset, so that it does not look like the end of the data. Unix sockets have none.
+    /// Makes closing send a reset, so that it does not look like the end of the data. Unix sockets have no reset.
     pub(crate) fn reset_on_close(&self) {
         if let Socket::Tcp(socket) = self {
             // Fails only for a socket that is closed already.
@@ -209,8 +209,8 @@ impl Listener {
         match self {
             Listener::Tcp(listener) => {
                 let (socket, address) = listener.accept().await?;
-                // Small answers would otherwise wait for acknowledgements. A socket that refuses the option is already
-                // closing.
+                // Small responses would otherwise wait for acknowledgements. A socket that refuses the option is
+                // already closing.
                 let _ = socket.set_nodelay(true);
                 Ok((Socket::Tcp(socket), address.ip()))
             }

@@ -1,8 +1,8 @@
 //! The inbound side: a port in front of the local application, which callers use instead of the application's own.
 //!
-//! It limits and counts requests, tells callers the load of the application, with each answer and by probes, and lets
-//! requests in flight finish in a drain. With `mesh`, callers prove their name, and intentions decide about each request.
-//! A request that it cannot deliver is marked, so that its caller tries another instance. Called by `accept`.
+//! It limits and counts requests, tells callers the load of the application, with each response and by probes, and lets
+//! requests in flight finish in a drain. With `mesh`, callers present a certificate, and intentions decide about each
+//! request. A request that it cannot deliver is marked, so that its caller tries another instance. Called by `accept`.
 
 use std::fmt::Display;
 use std::io;
@@ -62,12 +62,12 @@ impl Inbound {
         &self.application
     }
 
-    /// Returns the application, unless callers have to prove their name.
+    /// Returns the application, unless callers need a certificate.
     pub(crate) fn without_guard(&self) -> Option<Arc<WorkerUpstream>> {
         self.guard.is_none().then(|| Arc::clone(&self.application))
     }
 
-    /// Verifies a caller, if callers need a certificate. One that is refused is disconnected.
+    /// Verifies a caller, if callers need a certificate. A refused caller is disconnected.
     pub(crate) async fn admit(&self, socket: Socket) -> io::Result<ClientStream> {
         let Some(Guard { mesh, .. }) = &self.guard else { return Ok(ClientStream::Plain(socket)) };
         // The port is a TCP port.
@@ -78,7 +78,7 @@ impl Inbound {
         })
     }
 
-    /// Answers one request.
+    /// Handles one request.
     pub(crate) async fn call(
         &self,
         client: &Client,
@@ -121,7 +121,7 @@ impl Inbound {
     fn refuse(&self, bound: Option<u32>, max: u32, form: AnswerForm) -> Response<ResponseBody> {
         let service = &self.application.upstream.label;
         let text = format_args!("calling {service}: limit of {max} concurrent requests reached");
-        // A caller that states a bound reads the headers, whatever it calls.
+        // A caller that states a bound recognizes the refusal by the HTTP status and headers, also in a gRPC call.
         let form = if bound.is_some() { AnswerForm::Http } else { form };
         let mut response = self.answer(Failure::Overloaded, form, text);
         if let Some(bound) = bound {

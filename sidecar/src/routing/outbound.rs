@@ -48,7 +48,7 @@ pub(crate) enum FindError {
 }
 
 impl FindError {
-    /// Counts the request, and builds its answer.
+    /// Counts the request, and builds its response.
     pub(crate) fn answer(self, client: &Client, form: AnswerForm) -> Response<ResponseBody> {
         let failure = self.failure();
         client.worker.counters.failed(failure);
@@ -101,7 +101,7 @@ impl Outbound {
     }
 }
 
-/// Answers one request for the upstream that it names.
+/// Handles one request for the upstream that it names.
 pub(crate) async fn call(
     local: &Arc<WorkerUpstream>,
     client: &Client,
@@ -116,7 +116,7 @@ pub(crate) async fn call(
     forward_http::forward(local, client, request, report).await
 }
 
-/// Opens a tunnel to an instance. It connects before it answers, so that the client learns of a failure.
+/// Opens a tunnel to an instance. It connects before it responds, so that the client learns of a failure.
 async fn connect(
     local: Arc<WorkerUpstream>,
     client: &Client,

@@ -35,16 +35,16 @@ impl RegistrationState {
 /// The ports of the inbound side, which are registered instead of the application's own.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct InboundPorts {
-    /// For requests.
+    /// The port for requests.
     pub(crate) requests: u16,
-    /// For probes of the load.
+    /// The port for load probes.
     pub(crate) probes: u16,
 }
 
-/// What the process that this one replaces has registered.
+/// The registration of the process that this one replaces.
 #[derive(Debug)]
 pub(crate) struct Continued {
-    /// The ID of the instance; none if the process has ended before it could tell.
+    /// The ID of the instance; none if the process has ended before it sent the ID.
     pub(crate) instance: Option<String>,
 }
 

@@ -57,13 +57,13 @@ pub struct Addresses {
     pub upstreams: BTreeMap<String, ListenAddress>,
 }
 
-/// What happens to a running sidecar from outside.
+/// The external events that control a running sidecar.
 pub struct Lifecycle {
     /// Resolves when the sidecar has to stop.
     pub shutdown: Pin<Box<dyn Future<Output = ()> + Send>>,
     /// New settings while it runs.
     pub reloads: mpsc::Receiver<Config>,
-    /// Requests to replace this process by a new one of the same program, which takes over its ports.
+    /// Requests to replace this process by a new one of the same binary, which takes over its ports.
     pub replacements: mpsc::Receiver<()>,
     /// Awaited during the shutdown before the listeners close: ends an application that still calls its upstreams.
     pub before_close: Pin<Box<dyn Future<Output = ()> + Send>>,
@@ -363,7 +363,7 @@ async fn take_over(
     phase: &watch::Sender<ShutdownPhase>,
 ) -> Result<Continued, Error> {
     ports.discovered().await.map_err(|service| {
-        Error::Replace(io::Error::other(format!("no control node has answered about service {service}")))
+        Error::Replace(io::Error::other(format!("no control node has responded to the query for service {service}")))
     })?;
     phase.send_replace(ShutdownPhase::Serving);
     let instance = predecessor.take_over().await.unwrap_or_else(|error| {
@@ -373,7 +373,7 @@ async fn take_over(
     Ok(Continued { instance })
 }
 
-/// Serves the port in front of the local application, and answers probes of its load. Returns the port.
+/// Serves the port in front of the local application, and responds to load probes. Returns the port.
 async fn open_inbound(
     config: &Config,
     addresses: &Addresses,
@@ -402,7 +402,7 @@ async fn open_inbound(
     open(bound, locals.into_iter().map(target), inbound.accept_proxy_protocol, workers);
     let probed = SocketAddr::new(address.ip(), 0);
     let responder = Responder::bind(reporter, probed).await.map_err(|source| Error::Listen {
-        what: "probes of the load".to_owned(),
+        what: "load probes".to_owned(),
         address: probed.to_string(),
         source,
     })?;
@@ -456,13 +456,13 @@ fn client_builder(config: &Config) -> ClientBuilder {
     if let Some(service) = &config.service {
         builder = builder.caller(&service.name);
     }
-    // The token and TLS, unless they are set here.
+    // Consul's environment variables supply the token and TLS, unless the settings do.
     builder = builder.or_env();
     if let Some(datacenter) = &control.datacenter {
         builder = builder.datacenter(datacenter);
     }
-    if let Some(folder) = &control.cache_dir {
-        builder = builder.cache_dir(folder);
+    if let Some(directory) = &control.cache_dir {
+        builder = builder.cache_dir(directory);
     }
     let scope = config.service.as_ref().and_then(|service| Some((service, service.node.as_ref()?)));
     if let Some((service, node)) = scope {

@@ -1,8 +1,9 @@
 //! Ends the workers without losing requests: in a shutdown, or when another process has taken the ports.
 //!
-//! The order of a shutdown: `/ready` reports it, the local application becomes critical in the registry, and answers ask
-//! their clients to close the connection; after the settle time the application ends, if the sidecar has started it;
-//! the listeners close; requests in flight finish, up to a time limit; the application is deregistered. Used by `server`.
+//! The order of a shutdown: `/ready` reports it, the local application becomes critical in the registry, and responses
+//! ask their clients to close the connection; after the settle time the application ends, if the sidecar has started
+//! it; the listeners close; requests in flight finish, up to a time limit; the application is deregistered. Used by
+//! `server`.
 
 use std::future::Future;
 use std::pin::pin;
@@ -59,8 +60,8 @@ impl Stop<'_> {
         registration.leave(settle, grace, finish).await;
     }
 
-    /// Leaves new connections to another process. The open ones end when their clients close them or have an answer, or
-    /// by the time limits of a shutdown once this process is told to stop.
+    /// Leaves new connections to another process. The open ones end when their clients close them or have a response,
+    /// or by the time limits of a shutdown once this process is told to stop.
     pub(crate) async fn leave_to(
         &mut self,
         successor: Successor,

@@ -1,6 +1,6 @@
 //! The access log: a line for each request and raw connection, written by a thread of its own.
 //!
-//! Requests never wait for it. When the writer cannot follow, lines are dropped and counted. Workers fill in a
+//! Requests never wait for it. When the writer cannot keep up, lines are dropped and counted. Workers fill in a
 //! [`Record`] per call, and send it at the end.
 
 use std::fs::{File, OpenOptions};
@@ -20,7 +20,7 @@ use super::spans::Spans;
 use crate::config::{LogConfig, LogFormat, LoggedRequests};
 use crate::error::Error;
 
-/// Lines that wait for the writer.
+/// The maximum number of queued lines.
 const WAITING_MAX: usize = 4_096;
 
 /// Accepts the records of all workers.
@@ -84,7 +84,7 @@ impl AccessLog {
         self.sender.is_some() || self.spans.is_some()
     }
 
-    /// Lines and spans that were dropped because their receiver could not follow.
+    /// Lines and spans that were dropped because their receiver could not keep up.
     pub(crate) fn dropped(&self) -> u64 {
         self.shared.dropped.load(Relaxed) + self.spans.as_ref().map_or(0, Spans::dropped)
     }
@@ -94,7 +94,7 @@ impl AccessLog {
         self.shared.reopen.store(true, Relaxed);
     }
 
-    /// Logs a request, if it is one of those that are wanted. Never waits.
+    /// Logs a request, if the settings select it. Never waits.
     #[inline]
     pub(crate) fn end(&self, record: Record, ending: &Ending<'_>) {
         if let (Some(spans), Some(span)) = (&self.spans, &record.span) {
@@ -161,7 +161,7 @@ fn write_lines(lines: &Receiver<Line>, mut output: Output, format: LogFormat, fi
                 Err(error) => tracing::error!(%error, "could not open the access log again; using the earlier file"),
             }
         }
-        // All that is there is written with one call.
+        // All waiting lines share one flush.
         let written = std::iter::once(first).chain(lines.try_iter()).try_for_each(|line| {
             let text = match format {
                 LogFormat::Text => line.text(),

@@ -16,7 +16,7 @@ use serde::Serialize;
 use super::record::CallOutcome;
 use crate::forward::failure::Failure;
 
-/// Classes of answers, by the first digit of the status; the last one counts requests that no instance answered.
+/// Status classes. The last one counts requests without a response from an instance.
 const CLASSES: [&str; 6] = ["1xx", "2xx", "3xx", "4xx", "5xx", "error"];
 
 /// The counters of one worker for one upstream, on cache lines of their own.
@@ -37,7 +37,7 @@ pub(crate) struct Counters {
 }
 
 impl Counters {
-    /// Counts an answer of an instance, and the time to its head.
+    /// Counts a response of an instance, and the time to its head.
     #[inline]
     pub(crate) fn answered(&self, status: u16, took: Duration) {
         let class = usize::from((status / 100).clamp(1, 5)) - 1;
@@ -54,14 +54,14 @@ impl Counters {
         self.outcomes[outcome as usize].fetch_add(1, Relaxed);
     }
 
-    /// Counts a request that no instance answered.
+    /// Counts a request without a response from an instance.
     pub(crate) fn failed(&self, failure: Failure) {
         self.classes[CLASSES.len() - 1].fetch_add(1, Relaxed);
         self.failures[failure as usize].fetch_add(1, Relaxed);
     }
 }
 
-/// Adds up the answers of all workers by their duration.
+/// Adds up the responses of all workers by their duration.
 pub(crate) fn durations(workers: &[Counters]) -> Durations {
     std::array::from_fn(|bucket| workers.iter().map(|counters| counters.buckets[bucket].load(Relaxed)).sum())
 }
@@ -97,7 +97,7 @@ impl WorkerCounters {
 pub(crate) struct InstanceView {
     pub(crate) id: String,
     pub(crate) address: String,
-    /// By the registry.
+    /// The health according to the registry.
     pub(crate) health: &'static str,
     /// Whether this process does not call it after failures.
     pub(crate) ejected: bool,

@@ -1,4 +1,4 @@
-//! What is known about a call, for the metrics, the access log and spans.
+//! The data of a call, for the metrics, the access log and spans.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -42,7 +42,7 @@ impl From<Outcome> for CallOutcome {
     }
 }
 
-/// What a client asks for.
+/// The kind of call.
 pub(crate) enum Subject {
     /// An HTTP request.
     Request { method: Method, target: Option<PathAndQuery> },
@@ -52,10 +52,10 @@ pub(crate) enum Subject {
     Connection,
 }
 
-/// What is known of a call before its response.
+/// The data of a call that is known before its response.
 pub(crate) struct Record {
     pub(crate) client: IpAddr,
-    /// The service that calls, if it has proved its name.
+    /// The calling service, if its certificate was verified.
     pub(crate) caller: Option<Arc<str>>,
     pub(crate) subject: Subject,
     pub(crate) trace: Option<Parent>,
@@ -88,10 +88,10 @@ impl Record {
     }
 }
 
-/// What is known at the end of a call.
+/// The data of a call that is known at its end.
 pub(crate) struct Ending<'a> {
     pub(crate) service: &'a str,
-    /// The id and the address of the instance that answered, or else of the last one that was tried.
+    /// The id and the address of the instance that responded, or else of the last one that was tried.
     pub(crate) instance: Option<(&'a str, &'a str)>,
     pub(crate) outcome: CallOutcome,
     /// None for a raw connection.

@@ -20,7 +20,7 @@ use crate::forward::trace::{Parent, Span};
 use crate::upstreams::upstream::WorkerUpstream;
 use crate::workers::worker::Client;
 
-/// The header with the kind of failure. Only answers of a sidecar itself have it.
+/// The header with the kind of failure. Only responses of a sidecar itself have it.
 pub(crate) const ERROR_HEADER: HeaderName = HeaderName::from_static("x-callboard-error");
 /// The header or trailer with the status of a gRPC call.
 pub(crate) const GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
@@ -75,7 +75,7 @@ impl Report {
         })
     }
 
-    /// Counts and logs a request whose head hyper could not parse, and has answered itself.
+    /// Counts and logs a request whose head hyper could not parse, and has rejected itself.
     pub(crate) fn malformed(client: &Client, service: Option<Arc<WorkerUpstream>>, error: &hyper::Error) {
         match &service {
             Some(service) => service.counters().failed(Failure::BadRequest),
@@ -84,7 +84,7 @@ impl Report {
         let text = error.to_string();
         let mut report = Report::begin(client, service, || Subject::Malformed);
         report.status = Some(match error.is_parse_too_large() {
-            // Only its text tells the two limits apart.
+            // Only the error's text distinguishes the two limits.
             true if text.contains("URI") => StatusCode::URI_TOO_LONG,
             true => StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE,
             false => StatusCode::BAD_REQUEST,
@@ -117,7 +117,7 @@ impl Report {
         self.serving = Some(serving);
     }
 
-    /// Reads the head of the response. `own` are the outcome and the text of a failure that this sidecar answers.
+    /// Reads the head of the response. `own` has the outcome and the text if this sidecar made the response itself.
     #[inline]
     pub(crate) fn respond<B>(&mut self, response: &Response<B>, own: Option<(CallOutcome, Bytes)>) {
         let (headers, (own, text)) = (response.headers(), own.unzip());
@@ -164,7 +164,7 @@ impl Report {
         self.failure.get_or_insert((failure, text.into()));
     }
 
-    /// Ends the report. `answered_by` is the id and the address of the instance that answered.
+    /// Ends the report. `answered_by` is the id and the address of the instance that responded.
     #[inline]
     pub(crate) fn finish(&mut self, answered_by: Option<(&str, &str)>) {
         let (service, outcome) = (self.service.take(), self.outcome.unwrap_or(CallOutcome::Unanswered));

@@ -1,7 +1,7 @@
 //! Sends a span for each sampled request to an OpenTelemetry collector: OTLP over HTTP, as JSON.
 //!
-//! Requests never wait for it: when the collector cannot follow, spans are dropped and counted. `accept` begins a span, and
-//! the access log ends it with the answer.
+//! Requests never wait for it: when the collector cannot keep up, spans are dropped and counted. `accept` begins a
+//! span, and the access log ends it with the response.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -19,9 +19,9 @@ use tokio::sync::{mpsc, oneshot};
 use super::record::{Ending, Record};
 use crate::forward::trace::Span;
 
-/// Spans that wait for the collector.
+/// The maximum number of queued spans.
 const WAITING_MAX: usize = 4_096;
-/// How many are sent at once.
+/// The maximum number of spans in a batch.
 const BATCH_MAX: usize = 512;
 /// How long a batch is collected.
 const COLLECT: Duration = Duration::from_secs(1);
@@ -36,7 +36,7 @@ pub(crate) struct Spans {
 
 enum Message {
     Span(Value),
-    /// Answered when everything before it was sent.
+    /// Acknowledged when all earlier spans have been sent.
     Flush(oneshot::Sender<()>),
 }
 
@@ -57,7 +57,7 @@ impl Spans {
         }
     }
 
-    /// Spans that were dropped because the collector could not follow.
+    /// Spans that were dropped because the collector could not keep up.
     pub(crate) fn dropped(&self) -> u64 {
         self.dropped.load(Relaxed)
     }
@@ -103,7 +103,7 @@ async fn send_all(mut receiver: mpsc::Receiver<Message>, collector: Uri, resourc
             let error = match sent {
                 Ok(Ok(())) => None,
                 Ok(Err(error)) => Some(error.to_string()),
-                Err(_) => Some(format!("no answer within {SEND_MAX:?}")),
+                Err(_) => Some(format!("no response within {SEND_MAX:?}")),
             };
             if let Some(error) = error.as_ref().filter(|_| !failing) {
                 tracing::error!(%collector, error, spans = count, "could not send spans; they are lost");
@@ -121,7 +121,7 @@ async fn send(collector: &Uri, body: String) -> Result<(), Box<dyn std::error::E
     let host = collector.host().unwrap_or_default();
     let stream = TcpStream::connect((host.trim_matches(['[', ']']), collector.port_u16().unwrap_or(80))).await?;
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
-    // Ends with the sender; a failure is that of the request.
+    // The task ends when the sender is dropped. The request reports its errors.
     tokio::spawn(connection);
     let path = format!("{}/v1/traces", collector.path().trim_end_matches('/'));
     let authority = collector.authority().map_or(host, |authority| authority.as_str());
@@ -154,7 +154,7 @@ fn describe(span: &Span, record: &Record, ending: &Ending<'_>) -> Value {
     if let Some((kind, _)) = ending.failure {
         attributes.push(text("error.type", kind));
     }
-    // A span of a client, 3, or of a server, 2.
+    // OTLP span kinds: 2 is server, 3 is client.
     let kind = if record.caller.is_some() { 2 } else { 3 };
     json!({
         "traceId": span.trace, "spanId": span.id, "parentSpanId": span.parent, "kind": kind,

@@ -1,6 +1,7 @@
 //! The open services: one [`Upstream`] each, opened on first use and closed when unused.
 //!
-//! It limits their number and idle time; the SDK watches the catalog and follows the registry's rules. Called by `server` for configured upstreams and by `outbound` for names in requests.
+//! It limits their number and idle time; the SDK watches the catalog and follows the registry's rules. Called by
+//! `server` for configured upstreams and by `outbound` for names in requests.
 
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
@@ -50,7 +51,7 @@ pub(crate) enum OpenError {
     Watch {
         /// The service.
         service: String,
-        /// Why.
+        /// The cause.
         error: SdkError,
     },
 }
@@ -106,14 +107,14 @@ impl Directory {
         }
     }
 
-    /// Obtains the identity of a service, for TLS with others.
+    /// Obtains the identity of a service, for mutual TLS.
     pub(crate) async fn join_mesh(&self, service: &str) -> Result<Mesh, SdkError> {
         let client = self.client(None)?.ok_or(SdkError::Closed)?;
         let mesh = client.mesh(service).await?;
         Ok(self.mesh.get_or_init(|| mesh).clone())
     }
 
-    /// The client of a datacenter; without a name, of the control node's own.
+    /// The client of a datacenter; without a name, the client of the control node's datacenter.
     pub(crate) fn client(&self, datacenter: Option<&str>) -> Result<Option<Client>, SdkError> {
         let Source::Control(builder) = &self.source else { return Ok(None) };
         let mut clients = self.clients.lock();
@@ -259,7 +260,7 @@ impl Directory {
             }
         };
         let make: Box<MakeService<'_>> = match &client {
-            // The rules are about HTTP requests.
+            // Rules apply to HTTP requests only.
             Some(client) if !is_tcp => Box::new(|settings, budget| {
                 let settings = match &tls {
                     Some(tls) => settings.tls(tls.clone()),

@@ -26,7 +26,7 @@ use crate::forward::failure::Failure;
 use crate::forward::request_body::RequestBody;
 use crate::telemetry::metrics::{self, Counters, InstanceView, UpstreamView};
 
-/// The body of an instance's answer.
+/// The body of an instance's response.
 pub(crate) type UpstreamBody = ResponseBody<RequestBody>;
 
 /// The settings of an upstream.
@@ -156,7 +156,7 @@ impl Upstream {
         }
     }
 
-    /// Returns whether instances are called by TLS with certificates of the registry's authority.
+    /// Returns whether instances are called over mutual TLS with certificates of the registry's CA.
     pub(crate) fn uses_mesh(&self) -> bool {
         self.settings.calls.mesh
     }

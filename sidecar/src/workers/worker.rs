@@ -21,7 +21,7 @@ pub(crate) enum ShutdownPhase {
     Starting,
     /// Serving.
     Serving,
-    /// Serving; every answer asks its client to close the connection.
+    /// Serving; every response asks its client to close the connection.
     Draining,
     /// No new connections; requests in flight finish.
     Closing,
@@ -41,7 +41,7 @@ pub(crate) struct Worker {
     pub(crate) ticks: AtomicU64,
     /// One permit for each connection that may be open, shared by all workers.
     pub(crate) permits: Arc<Semaphore>,
-    /// Whether answers ask their clients to close the connection.
+    /// Whether responses ask their clients to close the connection.
     pub(crate) draining: AtomicBool,
     /// Whether the sidecar has told the application to end, so that the inbound port delivers no further requests.
     pub(crate) application_ending: AtomicBool,
@@ -57,7 +57,7 @@ pub(crate) struct Worker {
 pub(crate) struct Client {
     /// The client's address.
     pub(crate) address: IpAddr,
-    /// The service that calls, if it has proved its name.
+    /// The calling service, if its certificate was verified.
     pub(crate) caller: Option<Arc<str>>,
     /// The worker that serves it.
     pub(crate) worker: Arc<Worker>,

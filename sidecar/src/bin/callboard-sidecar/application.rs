@@ -1,7 +1,7 @@
 //! The application that `callboard-sidecar run -- COMMAND` starts.
 //!
-//! Its end ends the sidecar. In a shutdown it gets SIGTERM after the settle time, while its upstreams can still be
-//! called. SIGHUP, SIGQUIT, SIGUSR1 and SIGUSR2 are passed on to it at once.
+//! The sidecar exits when the application does. In a shutdown it gets SIGTERM after the settle time, while its
+//! upstreams can still be called. SIGHUP, SIGQUIT, SIGUSR1 and SIGUSR2 are passed on to it at once.
 
 use std::os::unix::process::ExitStatusExt;
 use std::process::{ExitCode, ExitStatus};
@@ -56,13 +56,13 @@ impl Application {
         Ok(application)
     }
 
-    /// Resolves when it has ended.
+    /// Resolves when the application has ended.
     pub(crate) async fn ended(&self) {
-        // A closed channel means that it cannot be waited for.
+        // A closed channel means that waiting for the process failed.
         let _ = self.status.clone().wait_for(Option::is_some).await;
     }
 
-    /// Asks it to end, and waits until it has.
+    /// Asks the application to end, and waits for its exit.
     pub(crate) async fn terminate(&self) {
         if self.status.borrow().is_none() {
             send(self.pid, Signal::TERM);

@@ -1,4 +1,4 @@
-//! The `callboard-sidecar` program: reads flags, runs the server, reloads settings, drains on SIGTERM or SIGINT.
+//! The `callboard-sidecar` binary: reads flags, runs the server, reloads settings, drains on SIGTERM or SIGINT.
 //!
 //! Prints one line of JSON with the addresses it listens on to standard output; logs go to standard error. Exits with 0
 //! after a complete drain, 1 on failure, 2 on invalid settings. `run -- COMMAND` also starts the application, and exits
@@ -64,16 +64,16 @@ enum Command {
         /// Shell
         shell: clap_complete::Shell,
     },
-    /// Write the manual pages into a folder
+    /// Write the manual pages into a directory
     #[command(after_help = "Examples:\n  callboard-sidecar man /usr/local/share/man/man1")]
     Man {
-        /// Folder; created if it does not exist
-        folder: PathBuf,
+        /// Directory; created if it does not exist
+        directory: PathBuf,
     },
 }
 
-// It takes 4 % less CPU per request than the system allocator, for some more memory when idle. Disable the feature where
-// memory matters more.
+// mimalloc takes 4 % less CPU per request than the system allocator, for some more memory when idle. Disable the
+// feature where memory matters more.
 #[cfg(feature = "mimalloc")]
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -90,9 +90,9 @@ fn main() -> ExitCode {
             clap_complete::generate(shell, &mut Arguments::command(), "callboard-sidecar", &mut script);
             print(&String::from_utf8_lossy(&script)).map(|()| ExitCode::SUCCESS)
         }
-        Some(Command::Man { folder }) => std::fs::create_dir_all(&folder)
-            .and_then(|()| clap_mangen::generate_to(Arguments::command(), &folder))
-            .with_context(|| format!("writing to {}", folder.display()))
+        Some(Command::Man { directory }) => std::fs::create_dir_all(&directory)
+            .and_then(|()| clap_mangen::generate_to(Arguments::command(), &directory))
+            .with_context(|| format!("writing to {}", directory.display()))
             .map(|()| ExitCode::SUCCESS),
     });
     match result {

@@ -12,7 +12,7 @@ use sd_notify::NotifyState;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 
-/// Time between two looks at the file.
+/// Time between two checks of the file.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// Starts to follow the settings; the receiver gets each new version.
@@ -56,7 +56,8 @@ pub(crate) fn follow(flags: Flags) -> anyhow::Result<mpsc::Receiver<Config>> {
     Ok(receiver)
 }
 
-/// What changes with the content of a file, also when a link to it is replaced. None while there is no file.
+/// Returns metadata that changes with the content of a file, also when a link to it is replaced. None while there is no
+/// file.
 fn version(path: &Path) -> Option<(u64, u64, i64, i64)> {
     let data = std::fs::metadata(path).ok()?;
     Some((data.ino(), data.size(), data.mtime(), data.mtime_nsec()))
