@@ -24,7 +24,7 @@ use super::state;
 use crate::forward::request_body::RequestBody;
 use crate::ports::socket::Listener;
 use crate::server::registration::RegistrationState;
-use crate::telemetry::metrics;
+use crate::telemetry::scrape::{Scrape, TEXT_FORMAT};
 use crate::upstreams::directory::Directory;
 use crate::workers::worker::{ShutdownPhase, Worker};
 
@@ -86,11 +86,7 @@ impl Admin {
 
     async fn answer<B>(&self, request: &Request<B>) -> Response<Body> {
         if !matches!(*request.method(), Method::GET | Method::HEAD) {
-            return text(
-                StatusCode::METHOD_NOT_ALLOWED,
-                "method not allowed; use GET
-",
-            );
+            return text(StatusCode::METHOD_NOT_ALLOWED, "method not allowed; use GET\n");
         }
         match request.uri().path() {
             "/live" => text(StatusCode::OK, "live\n"),
@@ -111,22 +107,14 @@ impl Admin {
             "/upstreams" => json(&self.upstreams()),
             "/config" => json(&*self.settings.read()),
             "/certificates" => json(&self.certificates()),
-            "/metrics" => {
-                let mut response = text(StatusCode::OK, self.metrics());
-                let kind = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
-                response.headers_mut().insert(CONTENT_TYPE, kind);
-                response
+            "/metrics" => self.metrics(),
+            "/events" if request.method() == Method::HEAD => {
+                text(StatusCode::METHOD_NOT_ALLOWED, "method not allowed; use GET\n")
             }
-            "/events" if request.method() == Method::HEAD => text(
-                StatusCode::METHOD_NOT_ALLOWED,
-                "method not allowed; use GET
-",
-            ),
             "/events" => self.events.answer(request.uri().query().unwrap_or_default()).await,
             _ => text(
                 StatusCode::NOT_FOUND,
-                "not found; available: /, /ready, /live, /metrics, /upstreams, /config, /certificates, /events
-",
+                "not found; available: /, /ready, /live, /metrics, /upstreams, /config, /certificates, /events\n",
             ),
         }
     }
@@ -148,11 +136,20 @@ impl Admin {
         self.mesh.iter().flat_map(Mesh::certificates).map(state::CertificateState::from).collect()
     }
 
-    fn metrics(&self) -> String {
-        let upstreams = self.directory.upstreams();
-        let views: Vec<_> = upstreams.iter().map(|upstream| upstream.view()).collect();
-        let workers: Vec<_> = self.workers.iter().map(|worker| &worker.counters).collect();
-        let dropped = self.workers.first().map_or(0, |worker| worker.log.dropped());
-        metrics::write(&views, &workers, dropped, self.unready().is_empty())
+    fn metrics(&self) -> Response<Body> {
+        let scrape = Scrape {
+            upstreams: self.directory.upstreams().iter().map(|upstream| upstream.view()).collect(),
+            workers: self.workers.iter().map(|worker| Arc::clone(&worker.counters)).collect(),
+            log_dropped: self.workers.first().map_or(0, |worker| worker.log.dropped()),
+            ready: self.unready().is_empty(),
+        };
+        match scrape.into_text() {
+            Ok(page) => {
+                let mut response = text(StatusCode::OK, page);
+                response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(TEXT_FORMAT));
+                response
+            }
+            Err(error) => text(StatusCode::INTERNAL_SERVER_ERROR, format!("encoding the metrics: {error}\n")),
+        }
     }
 }

@@ -5,4 +5,5 @@ pub(crate) mod ejection_log;
 pub(crate) mod metrics;
 pub(crate) mod record;
 pub(crate) mod report;
+pub(crate) mod scrape;
 pub(crate) mod spans;

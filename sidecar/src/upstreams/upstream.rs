@@ -114,7 +114,7 @@ pub(crate) struct Upstream {
     settings: Settings,
     feed: CatalogFeed,
     budget: Arc<RetryBudget>,
-    counters: Box<[Counters]>,
+    counters: Arc<[Counters]>,
     /// The SDK's statistics, one for each protocol of each worker.
     calls: Mutex<Vec<Arc<CallStats>>>,
     used: AtomicU64,
@@ -215,12 +215,12 @@ impl Upstream {
     }
 
     /// The values for `/metrics`.
-    pub(crate) fn view(&self) -> UpstreamView<'_> {
+    pub(crate) fn view(&self) -> UpstreamView {
         let snapshot = self.balancer.snapshot();
         let healthy = u64::from(snapshot.eligible_len());
         UpstreamView {
-            service: &self.label,
-            counters: &self.counters,
+            service: self.label.clone(),
+            counters: Arc::clone(&self.counters),
             healthy,
             unhealthy: snapshot.members().len() as u64 - healthy,
             aside: snapshot.ejected_len() as u64,

@@ -32,7 +32,7 @@ pub(crate) enum ShutdownPhase {
 /// One worker.
 pub(crate) struct Worker {
     /// Its metrics.
-    pub(crate) counters: WorkerCounters,
+    pub(crate) counters: Arc<WorkerCounters>,
     /// Its client connections.
     pub(crate) connections: ConnectionTracker,
     /// Its tasks: connections and tunnels.
@@ -74,7 +74,7 @@ impl Worker {
         trace_sample: Option<u8>,
     ) -> Worker {
         Worker {
-            counters: WorkerCounters::default(),
+            counters: Arc::default(),
             connections: ConnectionTracker::new(timeouts.request_header, timeouts.idle),
             tasks: TaskTracker::new(),
             ticks: AtomicU64::new(0),
