@@ -16,7 +16,7 @@ use super::stats::CallStats;
 use super::upstream::CallTarget;
 use crate::balance::PickRequest;
 use crate::error::{CallError, Cause, Reason};
-use crate::net::{Protocol, ReplayBody, RequestBody};
+use crate::net::{Protocol, ReplayBody, RequestBody, has_header};
 use crate::retry::{ATTEMPT, Advice, RetryBudget, is_retry};
 
 /// The maximum length of a body that is buffered because it is ready, in bytes.
@@ -69,7 +69,7 @@ impl<'a, B: RequestBody> PendingCall<'a, B> {
         // A body that is there already is sent in one piece with the head.
         let may_keep = protocol == Protocol::Http1 && !request.body().is_end_stream();
         if may_keep
-            && !request.headers().contains_key(EXPECT)
+            && !has_header(request.headers(), &EXPECT)
             && let Err(error) = request.body_mut().keep_ready(READY_BODY_MAX.min(target.retry.body_max))
         {
             return Err(refuse(log, deadline, Reason::Request, error.into()));

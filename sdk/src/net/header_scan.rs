@@ -16,5 +16,9 @@ pub fn has_header(headers: &HeaderMap, name: &HeaderName) -> bool {
 #[inline]
 #[must_use]
 pub fn find_header<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Option<&'a HeaderValue> {
-    if has_header(headers, name) { headers.get(name) } else { None }
+    if headers.len() <= SCAN_MAX {
+        headers.iter().find_map(|(key, value)| (key == name).then_some(value))
+    } else {
+        headers.get(name)
+    }
 }

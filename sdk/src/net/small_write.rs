@@ -1,7 +1,7 @@
 //! Sends a small message in one piece.
 //!
 //! hyper writes the head and the body of a message as separate slices. On a socket that is `writev`, which passes the layer of
-//! the file system and costs more than a copy of a few hundred bytes and `send`.
+//! the file system and costs more than a small copy and `send`.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -10,7 +10,7 @@ use std::task::{Context, Poll};
 use tokio::io::AsyncWrite;
 
 /// The maximum number of bytes that are copied.
-const JOINED_MAX: usize = 1024;
+const JOINED_MAX: usize = 2048;
 
 /// As [`AsyncWrite::poll_write_vectored`], but one slice, or several short ones, become one plain write.
 #[inline]

@@ -332,7 +332,8 @@ impl Worker {
                 method: request.method().clone(),
                 target: request.uri().path_and_query().cloned(),
             });
-            Box::pin(answer(client, target, service, request, busy, report))
+            // Allocating first lets the compiler build the future in place; `Box::pin` would copy its kilobytes.
+            Box::into_pin(Box::write(Box::new_uninit(), answer(client, target, service, request, busy, report)))
         });
         let ended = match protocol {
             // hyper rejects any other protocol as a malformed request.
@@ -408,6 +409,9 @@ async fn answer(
     }
     ResponseBody::attach(&mut response, report);
     response.body_mut().keep(busy, is_http1);
+    if is_http1 {
+        response.body_mut().read_ahead().await;
+    }
     Ok(response)
 }
 

@@ -10,10 +10,8 @@ use http::header::{
     TE, TRANSFER_ENCODING, UPGRADE,
 };
 
-const KEEP_ALIVE: HeaderName = HeaderName::from_static("keep-alive");
-const PROXY_CONNECTION: HeaderName = HeaderName::from_static("proxy-connection");
-/// The headers of one hop in both directions.
-static HOP: [HeaderName; 5] = [CONNECTION, KEEP_ALIVE, PROXY_CONNECTION, TRANSFER_ENCODING, UPGRADE];
+static KEEP_ALIVE: HeaderName = HeaderName::from_static("keep-alive");
+static PROXY_CONNECTION: HeaderName = HeaderName::from_static("proxy-connection");
 
 /// Removes the headers of the client's hop. Returns the protocol that the client wants to upgrade to.
 pub(crate) fn strip_request(headers: &mut HeaderMap) -> Option<HeaderValue> {
@@ -39,16 +37,20 @@ pub(crate) fn strip_response(headers: &mut HeaderMap) -> Option<HeaderValue> {
         return None;
     }
     let upgrade = strip_connection(headers);
-    headers.remove(PROXY_AUTHENTICATE);
+    if has_header(headers, &PROXY_AUTHENTICATE) {
+        headers.remove(PROXY_AUTHENTICATE);
+    }
     upgrade
 }
 
 /// Returns whether there may be something to remove. One pass costs less than a lookup of each name.
 fn has_hop_header(headers: &HeaderMap) -> bool {
-    headers.keys().any(|name| match *name {
-        CONNECTION | TE | TRANSFER_ENCODING | UPGRADE | PROXY_AUTHENTICATE | PROXY_AUTHORIZATION => true,
-        _ => *name == KEEP_ALIVE || *name == PROXY_CONNECTION,
-    })
+    headers.keys().any(|name| is_hop(name) || matches!(*name, TE | PROXY_AUTHENTICATE | PROXY_AUTHORIZATION))
+}
+
+/// Returns whether a header is hop-by-hop in both directions.
+fn is_hop(name: &HeaderName) -> bool {
+    matches!(*name, CONNECTION | TRANSFER_ENCODING | UPGRADE) || *name == KEEP_ALIVE || *name == PROXY_CONNECTION
 }
 
 /// Returns the transfer codings other than `chunked`, which are not decoded here (RFC 9112 section 6.1). Without the
@@ -93,25 +95,20 @@ fn end_to_end_protocols(value: HeaderValue) -> Option<HeaderValue> {
 
 fn strip_connection(headers: &mut HeaderMap) -> Option<HeaderValue> {
     let mut upgrade = None;
-    if headers.contains_key(CONNECTION) {
-        let named: Vec<HeaderName> = headers
-            .get_all(CONNECTION)
-            .iter()
-            .filter_map(|value| value.to_str().ok())
-            .flat_map(|text| text.split(',').map(str::trim))
-            // The two common options need no parsing: `Keep-Alive` is removed below, and `close` is not a header.
-            .filter(|name| !name.eq_ignore_ascii_case("keep-alive") && !name.eq_ignore_ascii_case("close"))
-            .filter_map(|name| HeaderName::from_bytes(name.as_bytes()).ok())
-            .filter(|name| !is_end_to_end(name))
-            .collect();
-        for name in named {
-            let value = headers.remove(&name);
-            if name == UPGRADE {
-                upgrade = value.and_then(end_to_end_protocols);
-            }
+    let mut named = Vec::new();
+    // The two common values need no parsing: `Keep-Alive` is removed below, and `close` is not a header.
+    let lists =
+        headers.iter().filter(|(name, value)| **name == CONNECTION && *value != "keep-alive" && *value != "close");
+    for list in lists.filter_map(|(_, value)| value.to_str().ok()) {
+        named.extend(list.split(',').filter_map(|name| HeaderName::from_bytes(name.trim().as_bytes()).ok()));
+    }
+    for name in named.into_iter().filter(|name| !is_end_to_end(name)) {
+        let value = headers.remove(&name);
+        if name == UPGRADE {
+            upgrade = value.and_then(end_to_end_protocols);
         }
     }
-    while let Some(name) = headers.keys().find_map(|name| HOP.iter().find(|hop| *hop == name)) {
+    while let Some(name) = headers.keys().find(|name| is_hop(name)).cloned() {
         headers.remove(name);
     }
     upgrade

@@ -184,7 +184,7 @@ impl Exchange<'_> {
 
     /// Passes on the 1xx responses that the instance sends before its final response.
     fn observe_interim(&mut self, request: &mut Request<RequestBody>) {
-        let expects = !request.body().is_end_stream() && request.headers().contains_key(EXPECT);
+        let expects = !request.body().is_end_stream() && has_header(request.headers(), &EXPECT);
         let report = expects.then(|| {
             let (body, asked) = expectation();
             request.body_mut().wait_for(body);

@@ -54,7 +54,7 @@ impl Pause {
 mod tests {
     use super::*;
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn only_a_body_that_stands_still_is_stopped() {
         let mut pause = Pause::new(Duration::from_millis(5));
         for _ in 0..3 {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
-use callboard::http::discard;
+use callboard::http::{discard, has_header};
 use http::header::EXPECT;
 use http::{Request, Version};
 use http_body::{Body, Frame, SizeHint};
@@ -47,7 +47,7 @@ enum OnDrop {
 impl RequestBody {
     /// Wraps the body of a request; `state` counts the connection as busy meanwhile.
     pub(crate) fn of(request: Request<Incoming>, state: Option<&Arc<ConnectionState>>) -> Request<RequestBody> {
-        let awaits_continue = request.headers().contains_key(EXPECT);
+        let awaits_continue = !request.body().is_end_stream() && has_header(request.headers(), &EXPECT);
         let is_http1 = request.version() <= Version::HTTP_11;
         request.map(|body| {
             let ended = body.is_end_stream();

@@ -6,8 +6,10 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::FutureExt as _;
 use http::Response;
 use http_body::{Body as _, Frame, SizeHint};
+use http_body_util::BodyExt as _;
 
 use super::expectation::Asked;
 use super::failure::Failure;
@@ -24,6 +26,8 @@ pub(crate) struct ResponseBody(Box<Parts>);
 /// In a box, because a response is moved many times.
 struct Parts {
     kind: Kind,
+    /// A frame or an error that the next poll returns. It has been reported already.
+    held: Option<Result<Frame<Bytes>, BodyError>>,
     busy: Option<RequestGuard>,
     /// Whether the instance is read only while the client reads. HTTP/2 has windows for that.
     paced: bool,
@@ -46,7 +50,7 @@ enum Kind {
 
 impl ResponseBody {
     fn new(kind: Kind) -> ResponseBody {
-        ResponseBody(Box::new(Parts { kind, busy: None, paced: false, outcome: None, report: None }))
+        ResponseBody(Box::new(Parts { kind, held: None, busy: None, paced: false, outcome: None, report: None }))
     }
 
     /// A text; an empty one has no frame.
@@ -86,6 +90,19 @@ impl ResponseBody {
     pub(crate) fn keep(&mut self, busy: RequestGuard, paced: bool) {
         (self.0.busy, self.0.paced) = (Some(busy), paced);
     }
+
+    /// Lets a short chunked response leave in one write instead of two. Never waits for the instance.
+    ///
+    /// hyper decodes the end of a body only after the chunk before it was taken. So this takes the first chunk, if it has
+    /// arrived, and gives the instance's connection a turn.
+    pub(crate) async fn read_ahead(&mut self) {
+        if self.size_hint().exact().is_some() || self.is_end_stream() {
+            return;
+        }
+        let Some(Some(frame)) = self.frame().now_or_never() else { return };
+        self.0.held = Some(frame);
+        tokio::task::yield_now().await;
+    }
 }
 
 impl http_body::Body for ResponseBody {
@@ -95,6 +112,9 @@ impl http_body::Body for ResponseBody {
     #[inline]
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
         let this = &mut *self.0;
+        if let Some(held) = this.held.take() {
+            return Poll::Ready(Some(held));
+        }
         if this.paced && this.busy.as_ref().is_some_and(RequestGuard::is_blocked) {
             return Poll::Pending;
         }
@@ -122,12 +142,21 @@ impl http_body::Body for ResponseBody {
                 None => report.ended(None),
             }
         }
-        frame
+        match frame {
+            // On an error hyper discards its HTTP/1 write buffer. `Pending` makes it send the earlier bytes first.
+            Poll::Ready(Some(Err(error))) if this.paced => {
+                this.held = Some(Err(error));
+                cx.waker().wake_by_ref();
+                Poll::Pending
+            }
+            frame => frame,
+        }
     }
 
     #[inline]
     fn is_end_stream(&self) -> bool {
         match &self.0.kind {
+            _ if self.0.held.is_some() => false,
             Kind::Text(text) => text.is_none(),
             Kind::Stream { body, .. } => body.is_end_stream(),
         }
