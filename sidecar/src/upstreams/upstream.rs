@@ -26,7 +26,7 @@ use crate::forward::failure::Failure;
 use crate::forward::request_body::RequestBody;
 use crate::telemetry::metrics::{self, Counters, InstanceView, UpstreamView};
 
-/// The body of an instance's answer.
+/// The body of an instance's response.
 pub(crate) type UpstreamBody = ResponseBody<RequestBody>;
 
 /// The settings of an upstream.
@@ -114,7 +114,7 @@ pub(crate) struct Upstream {
     settings: Settings,
     feed: CatalogFeed,
     budget: Arc<RetryBudget>,
-    counters: Box<[Counters]>,
+    counters: Arc<[Counters]>,
     /// The SDK's statistics, one for each protocol of each worker.
     calls: Mutex<Vec<Arc<CallStats>>>,
     used: AtomicU64,
@@ -156,7 +156,7 @@ impl Upstream {
         }
     }
 
-    /// Returns whether instances are called by TLS with certificates of the registry's authority.
+    /// Returns whether instances are called over mutual TLS with certificates of the registry's CA.
     pub(crate) fn uses_mesh(&self) -> bool {
         self.settings.calls.mesh
     }
@@ -215,12 +215,12 @@ impl Upstream {
     }
 
     /// The values for `/metrics`.
-    pub(crate) fn view(&self) -> UpstreamView<'_> {
+    pub(crate) fn view(&self) -> UpstreamView {
         let snapshot = self.balancer.snapshot();
         let healthy = u64::from(snapshot.eligible_len());
         UpstreamView {
-            service: &self.label,
-            counters: &self.counters,
+            service: self.label.clone(),
+            counters: Arc::clone(&self.counters),
             healthy,
             unhealthy: snapshot.members().len() as u64 - healthy,
             aside: snapshot.ejected_len() as u64,
