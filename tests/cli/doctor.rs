@@ -105,7 +105,7 @@ fn each_fault_of_a_node_or_service_is_found_with_its_remedy() {
         (
             &[],
             vec![("/v1/agent/self", "/DebugConfig/DNSPort", json!(closed_port()))],
-            "does not answer",
+            "does not respond",
             "open the port",
         ),
         (
@@ -205,9 +205,9 @@ fn each_fault_of_connection_tls_and_token_is_found_with_its_remedy() {
     let authority = folder.path().join("consul-agent-ca.pem").display().to_string();
     let faults = [
         (format!("-http-addr 127.0.0.1:{closed}"), "refused", "callboard agent"),
-        (format!("-http-addr {}", other.address), "does not answer: ", "another program"),
+        (format!("-http-addr {}", other.address), "does not respond: ", "another program"),
         (format!("-http-addr {https}"), "expects TLS", "use https://"),
-        (format!("-http-addr https://{http}"), "does not answer over TLS", "use http://"),
+        (format!("-http-addr https://{http}"), "does not respond over TLS", "use http://"),
         (format!("-http-addr https://{https}"), "is not trusted", "-ca-file"),
         (
             format!("-http-addr https://{https} -ca-file {authority} -tls-server-name other.example"),
@@ -219,7 +219,7 @@ fn each_fault_of_connection_tls_and_token_is_found_with_its_remedy() {
         (String::new(), "no token is set", "CONSUL_HTTP_TOKEN"),
         (format!("-token {weak}"), "operator:read", "add the permission"),
         (format!("-token {short}"), "(set by -token) expires in ", "log in again"),
-        (format!("-token {MANAGEMENT}"), "answers consul.service.consul with: ", "set-agent-token default"),
+        (format!("-token {MANAGEMENT}"), "responds to consul.service.consul with: ", "set-agent-token default"),
     ];
     for (flags, text, remedy) in faults {
         check(&run(&node, format!("doctor -o json {flags}").trim()), text, remedy);

@@ -27,11 +27,11 @@ const MISTAKES: [(&str, i32, &str, &str); 28] = [
     ("services list -datacenter east", 1, "No path to datacenter", "catalog datacenters"),
     ("kv move app/ shop/", 3, "no key \"app/\"", "needs -recurse"),
     ("kv move -recurse app/ test/", 5, "test/limit exists", "kv diff app/limit test/limit"),
-    ("kv move -recurse app/ shop", 2, "ends with a slash", "two folders"),
+    ("kv move -recurse app/ shop", 2, "ends with a slash", "two directories"),
     ("kv move -recurse app/ app/old/", 2, "into itself", "another prefix"),
     ("init -server a=10.0.0.1 -server b=10.0.0.2", 2, "2 servers survive no more", "one, three or five"),
     ("init -server a=10.0.0.1 -server b=10.0.0.2 -server c=10.0.0.2", 2, "repeats", "a host of its own"),
-    ("init .", 5, "exists", "name a new folder"),
+    ("init .", 5, "exists", "name a new directory"),
     ("agent -dev -log-level err -http-port ${CONSUL_HTTP_ADDR#*:} -dns-port -1 -grpc-port -1 -server-port 0 -serf-lan-port 0",
      1, "binding", "ss -lntup"),
 ];

@@ -32,6 +32,7 @@ impl LoadShedLayer {
 
     /// Returns the limit, for monitoring.
     #[must_use]
+    #[doc(hidden)]
     pub fn limiter(&self) -> &Limiter {
         &self.limiter
     }

@@ -39,8 +39,12 @@ pub(crate) use attempt_log::AttemptLog;
 pub use classify::{ResponseClassifier, is_grpc};
 pub use deadline::{Deadline, PropagatedContext, TIMEOUT};
 pub use hedge::HedgeSettings;
+#[doc(hidden)]
 pub use histogram::Histogram;
-pub use limit::{Gradient, LatencyWindow, LimitSettings};
+pub use limit::LimitSettings;
+#[doc(hidden)]
+pub use limit::{Gradient, LatencyWindow};
+#[doc(hidden)]
 pub use limiter::{Limiter, Permit};
 #[cfg(feature = "tower")]
 pub use load_shed::{LoadShed, LoadShedLayer};
@@ -62,4 +66,6 @@ pub use crate::deprecated::call::*;
 pub use self::resolved_rules::{ResolvedRules, WatchService};
 pub use crate::error::{Attempt, CallError, Reason};
 pub use crate::load::Undelivered;
-pub use crate::retry::{ATTEMPT, ATTEMPTS_MAX, Advice, RetryBudget, RetryPolicy, UNDELIVERED};
+#[doc(hidden)]
+pub use crate::retry::Advice;
+pub use crate::retry::{ATTEMPT, ATTEMPTS_MAX, RetryBudget, RetryPolicy, UNDELIVERED};

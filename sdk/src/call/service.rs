@@ -136,6 +136,7 @@ impl<B: RequestBody> HttpService<B> {
 
     /// Returns the connection pool, to count or close connections.
     #[must_use]
+    #[doc(hidden)]
     pub fn pool(&self) -> &Pool<EndpointKey, B> {
         &self.shared.upstream.pool
     }
@@ -148,6 +149,7 @@ impl<B: RequestBody> HttpService<B> {
 
     /// Returns the concurrency limit, if the settings enable it.
     #[must_use]
+    #[doc(hidden)]
     pub fn limiter(&self) -> Option<&Limiter> {
         self.shared.upstream.limiter.as_ref()
     }

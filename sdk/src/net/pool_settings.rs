@@ -14,7 +14,7 @@ pub enum Protocol {
     Http2,
 }
 
-/// Settings of a [`super::Pool`].
+/// Settings of a connection pool.
 #[derive(Debug, Clone)]
 pub struct PoolSettings {
     /// The protocol.

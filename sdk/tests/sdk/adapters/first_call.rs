@@ -133,7 +133,7 @@ async fn a_balancer_waits_when_it_is_asked_to() {
     let client = registry.client().unwrap();
     let balancer = client.balancer("users", Policy::default()).unwrap();
     let early = balancer.pick(&PickRequest::any()).unwrap_err().to_string();
-    assert!(early.contains("no registry has answered yet"), "{early}");
+    assert!(early.contains("no registry has responded yet"), "{early}");
     let picked = balancer.pick_ready(&PickRequest::any()).await.unwrap();
     assert_eq!(picked.endpoint().port(), address.port());
     client.shutdown().await;
@@ -153,7 +153,7 @@ async fn an_error_says_why_there_is_no_endpoint() {
     registry.fault("", "/", Fault::Status(500, "No cluster leader"));
     let before = tokio::time::Instant::now();
     let silent = error(&client, "users").await;
-    assert!(silent.contains("no answer from the registry for 3") && silent.contains("No cluster leader"), "{silent}");
+    assert!(silent.contains("no response from the registry for 3") && silent.contains("No cluster leader"), "{silent}");
     assert!(before.elapsed() < Duration::from_secs(4), "{:?}", before.elapsed());
     client.shutdown().await;
 }

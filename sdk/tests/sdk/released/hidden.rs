@@ -33,3 +33,10 @@ use callboard::{
         endpoints,
     },
 };
+use callboard::{
+    balance::PickCounter,
+    call::{Advice, Gradient, Histogram, LatencyWindow, Limiter, Permit},
+    catalog::{LastGood, Store, StoreError},
+    endpoint::{EjectionState, ProbePool, Tally},
+    http::{Chunk, Pool, ReplayBody, UpgradedStream},
+};
