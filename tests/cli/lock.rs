@@ -139,6 +139,7 @@ fn monitor_retry_limits_the_failed_reads_of_a_held_lock() {
 }
 
 #[test]
+#[ignore = "slow: cargo verify"]
 fn a_killed_holder_loses_the_lock() {
     let node = Node::dev();
     let (mut first, first_pid) = holder(&node, "1", "jobs", LIMIT);
@@ -152,6 +153,7 @@ fn a_killed_holder_loses_the_lock() {
 }
 
 #[test]
+#[ignore = "slow: cargo verify"]
 fn a_semaphore_limits_its_holders_and_frees_the_slot_of_a_killed_one() {
     let node = Node::dev();
     let (mut first, first_pid) = holder(&node, "2", "pool", LIMIT);

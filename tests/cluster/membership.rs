@@ -1,7 +1,6 @@
 //! Clusters of several nodes: joining as test suites of Consul clients do it, writes and reads on any node, leaving,
 //! and failures.
 
-
 use callboard_tests::http::Http;
 use callboard_tests::member::{LONG, Member, bootstrapped, leader_of, text, wait_for_leader};
 use callboard_tests::wait;

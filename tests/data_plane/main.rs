@@ -5,6 +5,7 @@
 //! | `contract` | the same cases against the testing kit, a control node and an external server |
 //! | `application`, `examples` | applications with the SDK |
 //! | `sidecar`, `replacement` | applications with a sidecar; sidecars that are replaced under load |
+//! | `failover` | both with three servers whose leader is killed |
 //! | `cold_start` | clients that start while the registry is unreachable |
 //! | `presence`, `chaos` | killed processes; faults in sequence under constant load |
 
@@ -13,6 +14,7 @@ mod chaos;
 mod cold_start;
 mod contract;
 mod examples;
+mod failover;
 mod presence;
 mod replacement;
 mod sidecar;

@@ -163,6 +163,7 @@ fn shop(reloads: u64) -> String {
 }
 
 #[test]
+#[ignore = "slow: cargo verify"]
 fn no_request_fails_during_replacements_reloads_renewals_and_kills() {
     let extent = if std::env::var_os("CALLBOARD_SIDECAR_LONG").is_some() { LONG } else { SHORT };
     let node = Node::dev();

@@ -87,6 +87,7 @@ fn blocked_reads_are_answered_when_the_node_stops() {
     node.process.terminate();
     assert_eq!(reader.join().expect("the reader ends").ok().index(), index);
     assert!(node.process.wait(LIMIT).success(), "{}", node.process.stderr());
+    assert!(!node.process.stderr().contains("stopped before all open requests completed"));
 }
 
 /// The private memory of an idle node is a few megabytes. The limit leaves room for an unoptimized build and for one

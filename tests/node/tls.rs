@@ -50,6 +50,7 @@ fn ask(port: u16, trusted: &Path, arguments: &[&str], more: &[&str]) -> Result<S
 }
 
 #[test]
+#[ignore = "slow: cargo verify"]
 fn certificates_are_replaced_while_the_node_runs() {
     let (served, other) = (
         tempfile::tempdir().expect("creating a temporary folder succeeds"),

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use anyhow::{Result};
+use anyhow::Result;
 
 use crate::node::Node;
 use crate::table::{Aim, Table};

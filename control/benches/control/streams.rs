@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Result};
+use anyhow::Result;
 use tokio::task::JoinSet;
 
 use crate::Effort;

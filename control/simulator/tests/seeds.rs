@@ -12,6 +12,12 @@ fn simulate(arguments: &[&str]) -> String {
 
 #[test]
 fn the_first_seeds_have_no_finding() {
+    simulate(&["--seeds", "12"]);
+}
+
+#[test]
+#[ignore = "slow: cargo verify"]
+fn two_hundred_seeds_have_no_finding() {
     print!("figure: {}", simulate(&["--seeds", "200"]));
 }
 

@@ -1,6 +1,5 @@
 //! The methods of `Client` that wrap one route or report its own state, against the in-memory registry.
 
-
 use std::time::Duration;
 
 use callboard::balance::Policy;

@@ -170,6 +170,7 @@ async fn run(seed: u64) -> (usize, usize, usize) {
 }
 
 #[test]
+#[ignore = "slow: cargo verify"]
 fn tokens_increase_and_only_one_contender_holds_the_lock() {
     let seeds = (callboard_tests::seed::seed()..).take(4);
     let (mut holds, mut losses) = (0, 0);

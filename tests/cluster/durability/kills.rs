@@ -40,6 +40,7 @@ const FOLLOWED: [&str; 5] = [
 ];
 
 #[test]
+#[ignore = "slow: cargo verify"]
 fn fifty_kills_lose_no_acknowledged_write() {
     let seed = callboard_tests::seed::seed();
     let mut dice = fastrand::Rng::with_seed(seed);

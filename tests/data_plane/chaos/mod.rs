@@ -16,8 +16,8 @@ mod stage;
 
 use std::time::Duration;
 
+use callboard_tests::length;
 use callboard_tests::network::Network;
-use callboard_tests::{length};
 
 /// The environment variable with the duration of a round, such as `40s` or `10m`.
 const LENGTH_VARIABLE: &str = "CALLBOARD_CHAOS";

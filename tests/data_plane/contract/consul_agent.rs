@@ -297,6 +297,7 @@ fn reply(status: StatusCode, index: Option<u64>, text: String) -> Response<Full<
 
 /// An application with 260 watched services stays registered for a minute of heartbeats, and every watch is updated.
 #[test]
+#[ignore = "slow: cargo verify"]
 fn a_strict_agent_keeps_an_application_passing() {
     crate::contract::block_on(async {
         use callboard::proto::definition::Figures;

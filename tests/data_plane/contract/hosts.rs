@@ -10,9 +10,9 @@ use std::time::Duration;
 
 use callboard::balance::Policy;
 use callboard::{Client, Drain, Service};
+use callboard_tests::binaries;
 use callboard_tests::namespace::{Namespace, ip};
 use callboard_tests::process::Process;
-use callboard_tests::{binaries};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 /// What a process in a namespace does: `instance`, or `caller N` for N instances.

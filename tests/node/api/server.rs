@@ -46,6 +46,7 @@ fn session(http: &Http) -> String {
 /// During writes of every kind, no reader sees a lower index than before, or a row that is newer than the index of its
 /// response.
 #[test]
+#[ignore = "slow: cargo verify"]
 fn index_only_grows() {
     let node = Node::dev();
     let http = node.http;

@@ -20,6 +20,7 @@ use serde_json::json;
 const MAX_GROWTH: u64 = 16 << 20;
 
 #[test]
+#[ignore = "slow: cargo verify"]
 fn invalid_requests_are_refused_and_leave_no_trace() {
     let mut node = Node::dev();
     let good = json!({"ID": "web-1", "Name": "web", "Port": 80, "Check": {"TTL": "10m", "Status": "passing"}});

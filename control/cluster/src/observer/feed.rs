@@ -88,7 +88,7 @@ impl Feed {
         }
     }
 
-    /// Asks the leader whenever the agent must show a write that its excerpt lacks. The other servers apply a write a
+    /// Asks the leader whenever the agent has to show a write that its excerpt lacks. The other servers apply a write a
     /// little later.
     async fn catch_up(&self, cluster: &Cluster) {
         let mut wanted = self.wanted.subscribe();

@@ -92,7 +92,7 @@ fn a_cross_signed_root_is_trusted_with_the_old_one() {
 }
 
 #[test]
-#[ignore = "needs openssl"]
+#[ignore = "needs openssl: cargo verify"]
 fn openssl_trusts_a_certificate_only_with_its_root_or_a_cross_signing_one() {
     let old = a_root(KeyKind::P256);
     for kind in [KeyKind::P256, KeyKind::P384] {

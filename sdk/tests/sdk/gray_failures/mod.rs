@@ -109,21 +109,25 @@ async fn leaves_and_returns(case: Case, fault: Fault, is_grpc: bool) {
 }
 
 #[test]
+#[ignore = "slow: cargo verify"]
 fn calls_leave_an_instance_that_fails_at_once_and_return() {
     cases().for_each(|case| run(|| leaves_and_returns(case, Fault::Fails, false)));
 }
 
 #[test]
+#[ignore = "slow: cargo verify"]
 fn calls_leave_an_instance_that_fails_half_of_them_and_return() {
     cases().for_each(|case| run(|| leaves_and_returns(case, Fault::FailsHalf, false)));
 }
 
 #[test]
+#[ignore = "slow: cargo verify"]
 fn calls_leave_an_instance_that_hangs_and_return() {
     cases().for_each(|case| run(|| leaves_and_returns(case, Fault::Hangs, false)));
 }
 
 #[test]
+#[ignore = "slow: cargo verify"]
 fn calls_leave_a_slow_instance_and_return() {
     cases().for_each(|case| run(|| leaves_and_returns(case, Fault::Slow, false)));
 }
@@ -182,6 +186,7 @@ fn instances_get_calls_by_their_weights_at_any_rate() {
 }
 
 #[test]
+#[ignore = "slow: cargo verify"]
 fn an_error_that_all_instances_give_ejects_none() {
     for case in cases() {
         run(|| async move {

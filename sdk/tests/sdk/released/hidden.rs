@@ -15,6 +15,13 @@ use callboard::check::{
     ttl::expired,
 };
 use callboard::{
+    balance::PickCounter,
+    call::{Advice, Gradient, Histogram, LatencyWindow, Limiter, Permit},
+    catalog::{LastGood, Store, StoreError},
+    endpoint::{EjectionState, ProbePool, Tally},
+    http::{Chunk, Pool, ReplayBody, UpgradedStream},
+};
+use callboard::{
     balance::{Ask, Group, Local, Only, Picked, Spill, Targets, Turns, Worker},
     call::{CallsOf, Inherited, Judge, Place, Seen, Shed, ShedLayer},
     endpoint::{Aside, Gauge, Replies},
@@ -32,11 +39,4 @@ use callboard::{
         Cursor, CursorSettings, Dialled, Doubt, DoubtSettings, Held, Live, Question, Reply, Step, Verdict as Removal,
         endpoints,
     },
-};
-use callboard::{
-    balance::PickCounter,
-    call::{Advice, Gradient, Histogram, LatencyWindow, Limiter, Permit},
-    catalog::{LastGood, Store, StoreError},
-    endpoint::{EjectionState, ProbePool, Tally},
-    http::{Chunk, Pool, ReplayBody, UpgradedStream},
 };

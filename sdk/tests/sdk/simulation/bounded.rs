@@ -191,6 +191,7 @@ fn run(policy: &Policy, sends_bound: bool) -> Figures {
 }
 
 #[test]
+#[ignore = "slow: cargo verify"]
 fn the_load_of_a_fleet_is_bounded_if_servers_enforce_the_bound() {
     println!("highest to mean number in flight, {CLIENTS} clients, {SERVERS} servers, Zipf(1.0) keys, seed {SEED}");
     println!("{:<40}{:>8}{:>8}{:>12}{:>12}{:>10}", "", "mean", "p99", "in flight", "refusals", "forced");

@@ -84,6 +84,7 @@ fn creates_another(write: Write) -> bool {
 }
 
 #[test]
+#[ignore = "slow: cargo verify"]
 fn each_kind_of_change_ends_the_queries_that_depend_on_it() {
     let mut world = World::new(true);
     let paths = description::paths(&world.node.http, Some(MANAGEMENT));
