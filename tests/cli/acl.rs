@@ -50,7 +50,7 @@ fn field(text: &str, name: &str) -> String {
 
 #[test]
 fn acl_bootstrap_creates_one_management_token() {
-    let folder = tempfile::tempdir().expect("a temporary folder can be made");
+    let folder = tempfile::tempdir().expect("a temporary directory can be made");
     let acl = r#"acl { enabled = true default_policy = "deny" }"#;
     let (_process, at) = agent(folder.path(), "n1", &["-server", "-bootstrap", "-hcl", acl]);
     let line = |token: &str, line: &str| finish(command_at(&at, line).env("CONSUL_HTTP_TOKEN", token));
@@ -154,7 +154,7 @@ fn a_token_has_an_expiration_time() {
 fn login_needs_a_valid_jwt_and_a_binding_rule_that_matches() {
     let program = needs::program("openssl");
     let node = denying_node();
-    let folder = tempfile::tempdir().expect("a temporary folder can be made");
+    let folder = tempfile::tempdir().expect("a temporary directory can be made");
     let file = |name: &str| folder.path().join(name).display().to_string();
     let openssl = |arguments: &[&str]| {
         let output = Command::new(&program).args(arguments).output().expect("openssl runs");

@@ -45,7 +45,7 @@ fn until_logged(node: &Node, text: &str) {
 
 #[test]
 fn a_reload_starts_and_stops_watches_and_leaves_the_others_alone() {
-    let folder = tempfile::tempdir().expect("a temporary folder can be made");
+    let folder = tempfile::tempdir().expect("a temporary directory can be made");
     let [kept, removed, added] = ["kept", "removed", "added"].map(|name| folder.path().join(name));
     let node = start(folder.path(), &json!({"watches": [appending(&kept), appending(&removed)]}));
     assert_eq!([inputs(&kept, 1, ""), inputs(&removed, 1, "")], [json!([null]), json!([null])]);
@@ -63,7 +63,7 @@ fn a_reload_starts_and_stops_watches_and_leaves_the_others_alone() {
 
 #[test]
 fn a_failing_handler_is_logged_and_receives_each_event_once() {
-    let folder = tempfile::tempdir().expect("a temporary folder can be made");
+    let folder = tempfile::tempdir().expect("a temporary directory can be made");
     let file = folder.path().join("events");
     let handler = format!("cat >> '{}'; echo broken >&2; exit 3", file.display());
     let node = start(folder.path(), &json!({"watches": [{"type": "event", "handler": handler}]}));
@@ -76,7 +76,7 @@ fn a_failing_handler_is_logged_and_receives_each_event_once() {
 
 #[test]
 fn a_watch_reads_with_its_own_token() {
-    let folder = tempfile::tempdir().expect("a temporary folder can be made");
+    let folder = tempfile::tempdir().expect("a temporary directory can be made");
     let [permitted, denied] = ["permitted", "denied"].map(|name| folder.path().join(name));
     let mut with_token = appending(&permitted);
     with_token["token"] = MANAGEMENT.into();
@@ -90,7 +90,7 @@ fn a_watch_reads_with_its_own_token() {
 
 #[test]
 fn an_http_handler_receives_the_change_and_its_url_stays_out_of_the_log() {
-    let folder = tempfile::tempdir().expect("a temporary folder can be made");
+    let folder = tempfile::tempdir().expect("a temporary directory can be made");
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port is free");
     listener.set_nonblocking(true).expect("the socket takes the option");
     let url = format!("http://{}/hook-secret", listener.local_addr().expect("the socket has an address"));
@@ -116,7 +116,7 @@ fn an_http_handler_receives_the_change_and_its_url_stays_out_of_the_log() {
 
 #[test]
 fn a_running_handler_ends_with_the_agent() {
-    let folder = tempfile::tempdir().expect("a temporary folder can be made");
+    let folder = tempfile::tempdir().expect("a temporary directory can be made");
     let file = folder.path().join("steps");
     let script = "trap 'echo 2 >> \"$0\"; exit' TERM; echo 1 >> \"$0\"; while :; do sleep 1; done";
     let mut node = start(folder.path(), &json!({"watches": [{"type": "nodes", "args": ["sh", "-c", script, file]}]}));
@@ -130,7 +130,7 @@ fn a_running_handler_ends_with_the_agent() {
 fn the_example_of_the_manual_is_valid() {
     let page = fs::read_to_string(workspace().join("control/docs/watches.md")).expect("the page exists");
     let example = page.split("```").find_map(|block| block.strip_prefix("hcl")).expect("the page has an example");
-    let folder = tempfile::tempdir().expect("a temporary folder can be made");
+    let folder = tempfile::tempdir().expect("a temporary directory can be made");
     let config = format!("data_dir = \"data\"\nbind_addr = \"127.0.0.1\"\n{example}");
     fs::write(folder.path().join("agent.hcl"), config).expect("the file can be written");
     let output = finish(command_at("", "validate agent.hcl").current_dir(folder.path()));

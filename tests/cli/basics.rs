@@ -89,7 +89,7 @@ fn kv_import_reads_the_output_of_kv_export() {
 #[test]
 fn services_are_registered_from_flags_and_files() {
     let node = Node::dev();
-    let folder = tempfile::tempdir().expect("a temporary folder can be made");
+    let folder = tempfile::tempdir().expect("a temporary directory can be made");
     let file = folder.path().join("db.hcl");
     std::fs::write(&file, "service {\n  name = \"db\"\n  id = \"db-1\"\n  port = 5432\n  tags = [\"a\"]\n}\n").unwrap();
     let file = file.to_string_lossy();

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use crate::facade::{Change, Facade};
 use crate::run::{CommandOutput, command, command_at, finish, run};
 
-/// A fault: its changes to the answers of a healthy node, the arguments of `doctor`, a part of what it must say about the
+/// A fault: its changes to the responses of a healthy node, the arguments of `doctor`, a part of what it must say about the
 /// fault, and of what to do.
 type Fault = (&'static [&'static str], Vec<Change>, &'static str, &'static str);
 
@@ -190,7 +190,7 @@ fn secure(folder: &Path) -> String {
 
 #[test]
 fn each_fault_of_connection_tls_and_token_is_found_with_its_remedy() {
-    let folder = tempfile::tempdir().expect("a temporary folder can be made");
+    let folder = tempfile::tempdir().expect("a temporary directory can be made");
     let node = Node::dev_with(&["-hcl", &secure(folder.path())]);
     let create = |line: &str| {
         let made = finish(

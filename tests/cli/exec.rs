@@ -47,7 +47,7 @@ fn assert_clean(node: &Node) {
 
 #[test]
 fn exec_runs_on_the_selected_nodes_that_allow_it() {
-    let folder = tempfile::tempdir().expect("a temporary folder can be made");
+    let folder = tempfile::tempdir().expect("a temporary directory can be made");
     let one = exec_node();
     let (_two, two) = agent(&folder.path().join("two"), "n2", &["-hcl", EXEC_ENABLED]);
     let (_three, three) = agent(&folder.path().join("three"), "n3", &[]);

@@ -50,7 +50,7 @@ fn each_kind_of_error_has_an_exit_code() {
 #[test]
 fn a_link_named_consul_behaves_like_consul() {
     let node = Node::dev();
-    let folder = tempfile::tempdir().expect("a temporary folder can be made");
+    let folder = tempfile::tempdir().expect("a temporary directory can be made");
     let link = folder.path().join("consul");
     std::os::unix::fs::symlink(binaries::control(), &link).expect("a link can be made");
     let mut command = Command::new(&link);
@@ -64,7 +64,7 @@ fn a_link_named_consul_behaves_like_consul() {
 #[test]
 fn a_log_folder_gets_the_json_log_of_the_program_that_was_called() {
     for (called, name) in [("consul", "consul.log"), ("callboard", "callboard.log")] {
-        let folder = tempfile::tempdir().expect("a temporary folder can be made");
+        let folder = tempfile::tempdir().expect("a temporary directory can be made");
         let link = folder.path().join(called);
         std::os::unix::fs::symlink(binaries::control(), &link).expect("a link can be made");
         let flags = ["-log-json".to_owned(), "-log-file".to_owned(), folder.path().display().to_string()];

@@ -1,4 +1,4 @@
-//! An agent whose answers are altered, for faults that a healthy node cannot show: it passes reads on to a node, and
+//! An agent whose responses are altered, for faults that a healthy node cannot show: it passes reads on to a node, and
 //! changes some of them.
 
 use std::io::{self, BufRead, BufReader, Write};
@@ -8,8 +8,8 @@ use std::sync::{Arc, Mutex};
 use callboard_tests::http::Http;
 use serde_json::Value;
 
-/// A change of an answer: its path, the place in its JSON (RFC 6901), and the new value there. The path `date` stands for
-/// the header `Date` of every answer, and an empty place for the whole answer, which is 404 if it is null.
+/// A change of a response: its path, the place in its JSON (RFC 6901), and the new value there. The path `date` stands for
+/// the header `Date` of every response, and an empty place for the whole response, which is 404 if it is null.
 pub(crate) type Change = (&'static str, &'static str, Value);
 
 /// The altered agent.

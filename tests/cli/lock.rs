@@ -98,7 +98,7 @@ fn a_lock_that_is_told_to_end_succeeds() {
 #[test]
 fn the_lock_is_released_after_all_child_processes_have_ended() {
     let node = Node::dev();
-    let folder = tempfile::tempdir().expect("a temporary folder can be made");
+    let folder = tempfile::tempdir().expect("a temporary directory can be made");
     let file = folder.path().join("order");
     let path = file.display();
     // The signal ends the shell at once; its child needs a second more.

@@ -1,4 +1,4 @@
-//! Commands of the service mesh: intentions, the certificate authority and config entries.
+//! Commands of the service mesh: intentions, the CA and config entries.
 
 use callboard_tests::node::Node;
 
@@ -32,7 +32,7 @@ fn the_configuration_of_the_certificate_authority_is_shown_and_replaced() {
     let node = Node::dev();
     let shown = run(&node, "connect ca get-config").stdout;
     assert!(shown.contains("\"Provider\": \"consul\"") && shown.contains("\"LeafCertTTL\": \"72h\""), "{shown}");
-    let folder = tempfile::tempdir().expect("a temporary folder can be made");
+    let folder = tempfile::tempdir().expect("a temporary directory can be made");
     let file = folder.path().join("ca.json");
     std::fs::write(&file, r#"{"Provider": "consul", "Config": {"LeafCertTTL": "48h"}}"#)
         .expect("the file can be written");

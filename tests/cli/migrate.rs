@@ -72,7 +72,7 @@ fn import_copies_many_keys_and_large_values() {
 fn import_reads_the_file_that_export_wrote() {
     let (source, target) = (Node::dev(), Node::dev());
     write_test_data(&source);
-    let folder = tempfile::tempdir().expect("a temporary folder can be made");
+    let folder = tempfile::tempdir().expect("a temporary directory can be made");
     let file = folder.path().join("all.json");
     let file = file.to_string_lossy();
     check(&source, &format!("export {file}"), "");

@@ -16,7 +16,7 @@ pub(crate) fn gossip_address(node: &Node) -> String {
 
 #[test]
 fn nodes_join_are_listed_and_leave() {
-    let folder = tempfile::tempdir().expect("a temporary folder can be made");
+    let folder = tempfile::tempdir().expect("a temporary directory can be made");
     let one = Node::dev();
     let (_two, at) = agent(folder.path(), "n2", &[]);
     let at_two = format!("-http-addr={at}");

@@ -33,7 +33,7 @@ fn config_entries_are_written_read_listed_and_deleted() {
 #[test]
 fn snapshot_commands_refuse_a_file_that_is_not_a_snapshot() {
     let node = Node::dev();
-    let folder = tempfile::tempdir().expect("a temporary folder can be made");
+    let folder = tempfile::tempdir().expect("a temporary directory can be made");
     let file = folder.path().join("snap");
     std::fs::write(&file, "no archive").expect("a file can be written");
     let file = file.to_string_lossy();
@@ -45,7 +45,7 @@ fn snapshot_commands_refuse_a_file_that_is_not_a_snapshot() {
 #[test]
 fn a_snapshot_is_saved_inspected_and_restored() {
     let node = Node::dev();
-    let folder = tempfile::tempdir().expect("a temporary folder can be made");
+    let folder = tempfile::tempdir().expect("a temporary directory can be made");
     let file = folder.path().join("snap").display().to_string();
     check(&node, "kv put a then", "Success! Data written to: a");
     let saved = run(&node, &format!("snapshot save {file}"));
@@ -68,7 +68,7 @@ fn a_snapshot_is_saved_inspected_and_restored() {
 #[test]
 fn debug_writes_an_archive_and_limits_the_interval() {
     let node = Node::dev();
-    let folder = tempfile::tempdir().expect("a temporary folder can be made");
+    let folder = tempfile::tempdir().expect("a temporary directory can be made");
     let path = folder.path().join("bundle");
     let line = format!("debug -duration=1s -interval=1s -capture=agent -capture=members -output={}", path.display());
     let done = run(&node, &line);
@@ -120,7 +120,7 @@ fn copy(from: &mut impl Read, to: &mut impl Write) -> std::io::Result<u64> {
 #[test]
 fn http_addr_accepts_a_unix_socket() {
     let node = Node::dev();
-    let folder = tempfile::tempdir().expect("a temporary folder can be made");
+    let folder = tempfile::tempdir().expect("a temporary directory can be made");
     let path = folder.path().join("http.sock");
     forward_unix_socket(&node, &path);
     let address = format!("-http-addr=unix://{}", path.display());

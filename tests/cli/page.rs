@@ -11,7 +11,7 @@ use callboard_tests::node::{MANAGEMENT, Node};
 use crate::run::{CommandOutput, command, finish};
 
 /// The command lines, each after the name of the id that it prints, or `""`. Later lines insert an id as `{name}`.
-/// `{folder}` is a temporary folder.
+/// `{folder}` is a temporary directory.
 const LINES: &[(&str, &str)] = &[
     ("", "version"),
     ("", "consul version"),
@@ -236,7 +236,7 @@ fn every_command_is_on_the_page() {
     let acl =
         format!(r#"acl {{ enabled = true default_policy = "deny" tokens {{ initial_management = "{MANAGEMENT}" }} }}"#);
     let node = Node::dev_with(&["-hcl", &acl]);
-    let folder = tempfile::tempdir().expect("a temporary folder can be made");
+    let folder = tempfile::tempdir().expect("a temporary directory can be made");
     let path = folder.path().display().to_string();
     for (name, text) in [
         ("agent.hcl", "node_name = \"n1\"\ndata_dir = \"/tmp\"\n"),

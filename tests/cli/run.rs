@@ -91,7 +91,7 @@ pub(crate) fn run(node: &Node, line: &str) -> CommandOutput {
 
 /// Runs a line with this standard input.
 pub(crate) fn run_with_input(node: &Node, line: &str, input: &str) -> CommandOutput {
-    let folder = tempfile::tempdir().expect("a temporary folder can be made");
+    let folder = tempfile::tempdir().expect("a temporary directory can be made");
     let path = folder.path().join("input");
     std::fs::write(&path, input).expect("a file can be written");
     finish(command(node, line).stdin(File::open(&path).expect("the file is there")))

@@ -43,12 +43,12 @@ impl Shop {
             let log = http.get("/v1/changes").text();
             log.contains("disk full") && log.contains("test/limit")
         });
-        Shop { node, folder: tempfile::tempdir().expect("a temporary folder can be made") }
+        Shop { node, folder: tempfile::tempdir().expect("a temporary directory can be made") }
     }
 
     /// A shell that runs a script until its first error. Its commands go to the node, with the management token.
     pub(crate) fn shell(&self, script: &str) -> Command {
-        let programs = binaries::control().parent().expect("a program is in a folder").display().to_string();
+        let programs = binaries::control().parent().expect("a program is in a directory").display().to_string();
         let mut command = Command::new("bash");
         command.args(["--norc", "-e", "-c", script]).current_dir(self.folder.path()).stdin(Stdio::null()).env_clear();
         command.env("PATH", format!("{programs}:/usr/bin:/bin")).env("TMPDIR", self.folder.path());

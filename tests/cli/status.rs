@@ -54,7 +54,7 @@ fn status_names_what_the_token_may_not_see() {
 
 #[test]
 fn status_works_without_a_leader() {
-    let folder = tempfile::tempdir().expect("a temporary folder can be made");
+    let folder = tempfile::tempdir().expect("a temporary directory can be made");
     let (_process, at) = agent(folder.path(), "n1", &["-server", "-bootstrap-expect=3"]);
     let mut found = finish(&mut command_at(&at, "status"));
     wait::until_true("an answer", LONG, || {

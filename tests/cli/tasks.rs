@@ -145,7 +145,7 @@ fn an_interrupted_drain_leaves_the_instance_in_maintenance() {
 
 #[test]
 fn an_instance_of_another_agent_is_changed_from_any_node() {
-    let (node, folder) = (Node::dev(), tempfile::tempdir().expect("a temporary folder can be made"));
+    let (node, folder) = (Node::dev(), tempfile::tempdir().expect("a temporary directory can be made"));
     let gossip = format!("127.0.0.1:{}", node.http.get("/v1/agent/members").json()[0]["Port"]);
     let (_agent, address) = agent(folder.path(), "n2", &["-retry-join", &gossip]);
     let succeeds_there = |line: &str| finish(&mut command_at(&address, line)).code == 0;

@@ -22,7 +22,7 @@ fn index(reply: &Reply) -> u64 {
 
 #[test]
 fn dns_and_cached_reads_go_on_while_no_server_answers() {
-    let dir = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let dir = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let mut server = bootstrapped("server", dir.path());
     let agent = Member::start("agent", dir.path(), &["-dns-port", "0"]);
     agent.join(&server);
@@ -46,7 +46,7 @@ fn dns_and_cached_reads_go_on_while_no_server_answers() {
     let blocked = ask(&agent, &format!("/v1/health/service/web?cached&index={}&wait=2s", index(&fresh)));
     assert_eq!((blocked.status, index(&blocked)), (200, index(&fresh)));
     assert!(begun.elapsed() >= Duration::from_secs(2), "{:?}", begun.elapsed());
-    // What was never asked, and what must be current, has no answer.
+    // What was never asked, and what must be current, has no response.
     assert_eq!(ask(&agent, "/v1/kv/key").status, 500);
 }
 
@@ -75,7 +75,7 @@ fn asked(servers: &[Member], agent: &Member) -> usize {
 
 #[test]
 fn a_blocked_read_goes_on_at_another_server() {
-    let dir = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let dir = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let (mut servers, agent) = cluster(dir.path());
     agent.put("/v1/kv/key", b"before");
     let before = ask(&agent, "/v1/kv/key");
@@ -109,7 +109,7 @@ fn a_blocked_read_goes_on_at_another_server() {
 
 #[test]
 fn an_agent_answers_for_itself_and_passes_on_what_concerns_other_nodes() {
-    let dir = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let dir = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let server = bootstrapped("server", dir.path());
     let agent = Member::start("agent", dir.path(), &[]);
     agent.join(&server);
@@ -127,7 +127,7 @@ fn an_agent_answers_for_itself_and_passes_on_what_concerns_other_nodes() {
         services.as_object().expect("an object").keys().cloned().collect::<Vec<_>>()
     };
     assert_eq!((services(""), services("?node=elsewhere")), (vec![], vec!["far".to_owned()]));
-    let far = agent.get("/v1/health/service/far?passing").expect("an answer");
+    let far = agent.get("/v1/health/service/far?passing").expect("a response");
     assert_eq!(far[0]["Node"]["Address"], "10.0.0.9");
     // A prepared query measures distances from the agent that was asked.
     for (member, name) in [(&server, "near-server"), (&agent, "near-agent")] {
@@ -136,7 +136,7 @@ fn an_agent_answers_for_itself_and_passes_on_what_concerns_other_nodes() {
     let query = br#"{"Name": "near", "Service": {"Service": "near", "Near": "_agent"}}"#;
     assert_eq!(agent.http.request("POST", "/v1/query", query).expect("the agent answers").status, 200);
     for member in [&server, &agent] {
-        let found = member.get("/v1/query/near/execute").expect("an answer");
+        let found = member.get("/v1/query/near/execute").expect("a response");
         assert_eq!(found["Nodes"][0]["Node"]["Node"], member.name.as_str());
     }
 }

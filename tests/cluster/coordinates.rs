@@ -34,7 +34,7 @@ fn assert_measured(coordinate: &Value) {
 
 #[test]
 fn members_have_coordinates_until_they_leave() {
-    let dir = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let dir = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let one = bootstrapped("node1", dir.path());
     let (mut two, three) = (Member::start("node2", dir.path(), &[]), Member::start("node3", dir.path(), &["-server"]));
     two.join(&one);

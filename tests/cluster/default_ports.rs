@@ -77,7 +77,7 @@ impl World {
 fn three_nodes_on_the_default_ports_join() {
     let curl = needs::program("curl");
     let network = Namespace::make("ports");
-    let world = World { network, curl, folder: tempfile::tempdir().expect("creating a temporary folder succeeds") };
+    let world = World { network, curl, folder: tempfile::tempdir().expect("creating a temporary directory succeeds") };
     let _one = world.agent(1, &["-bootstrap", "-server"]);
     wait::until_true("a leader", LONG, || {
         world.get(1, "/v1/status/leader").is_some_and(|leader| leader == "127.0.0.1:8300")

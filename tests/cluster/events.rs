@@ -27,7 +27,7 @@ fn has(member: &Member, name: &str) -> bool {
 
 #[test]
 fn an_event_is_listed_on_every_matching_node() {
-    let dir = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let dir = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let one = bootstrapped("node1", dir.path());
     let two = Member::start("node2", dir.path(), &[]);
     let three = Member::start("node3", dir.path(), &[]);
@@ -92,7 +92,7 @@ fn an_event_is_listed_on_every_matching_node() {
 #[ignore = "needs root for network namespaces: cargo verify"]
 fn members_receive_missed_events_after_a_network_partition() {
     let network = Network::make("events").expect("creating a network namespace succeeds");
-    let dir = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let dir = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let control = binaries::control();
     let one = Member::at(&network.near, Command::new(&control), "node1", dir.path(), &["-bootstrap", "-server"], "{}");
     wait_for_leader(&one);

@@ -1,4 +1,4 @@
-//! Mistakes of operators: a server that joins the wrong cluster, a copied data folder, a lost disk, and a lost majority.
+//! Mistakes of operators: a server that joins the wrong cluster, a copied data directory, a lost disk, and a lost majority.
 
 use std::path::Path;
 use std::process::Command;
@@ -42,7 +42,7 @@ fn healthy_voters(member: &Member) -> Option<Vec<(String, String)>> {
 
 #[test]
 fn servers_of_two_clusters_refuse_each_other_and_both_say_why() {
-    let dir = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let dir = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let (one, two) = (bootstrapped("one", dir.path()), bootstrapped("two", dir.path()));
     let has_id = |server: &Member| tag(server, &server.name, "cluster").is_some();
     let known = wait::within(LONG, || [&one, &two].into_iter().all(has_id).then_some(()));
@@ -63,7 +63,7 @@ fn servers_of_two_clusters_refuse_each_other_and_both_say_why() {
 
 #[test]
 fn a_node_with_another_gossip_key_is_told_so() {
-    let dir = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let dir = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let keys = ["QUFBQUFBQUFBQUFBQUFBQQ==", "QkJCQkJCQkJCQkJCQkJCQg=="];
     let [one, two] = [0, 1].map(|at| Member::start(&format!("key{at}"), dir.path(), &["-encrypt", keys[at]]));
     let refused = two.http.put(&format!("/v1/agent/join/{}", gossip(&one)), b"");
@@ -88,12 +88,12 @@ fn three_servers(dir: &Path, settings: &str) -> Vec<Member> {
 
 #[test]
 fn a_server_that_lost_its_disk_replaces_itself() {
-    let dir = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let dir = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let mut servers = three_servers(dir.path(), PATIENT);
     servers[0].put("/v1/kv/before", b"x");
     let before = wait::until("three healthy voters", LONG, || healthy_voters(&servers[0]));
     servers[2].process.kill();
-    std::fs::remove_dir_all(dir.path().join("s3")).expect("deleting the data folder succeeds");
+    std::fs::remove_dir_all(dir.path().join("s3")).expect("deleting the data directory succeeds");
     servers[2].restart();
     // For a moment, the leader still lists the old identity as healthy, under the same name.
     wait::until_true("three healthy voters without the old identity", LONG * 2, || {
@@ -107,11 +107,11 @@ fn a_server_that_lost_its_disk_replaces_itself() {
     });
 }
 
-/// Copies the files of a data folder.
+/// Copies the files of a data directory.
 fn copy_folder(from: &Path, to: &Path) {
-    std::fs::create_dir(to).expect("creating the folder succeeds");
-    for entry in std::fs::read_dir(from).expect("reading the folder succeeds") {
-        let entry = entry.expect("reading the folder succeeds");
+    std::fs::create_dir(to).expect("creating the directory succeeds");
+    for entry in std::fs::read_dir(from).expect("reading the directory succeeds") {
+        let entry = entry.expect("reading the directory succeeds");
         if entry.file_type().is_ok_and(|kind| kind.is_file()) {
             std::fs::copy(entry.path(), to.join(entry.file_name())).expect("copying a file succeeds");
         }
@@ -131,7 +131,7 @@ fn refused_start(name: &str, data: &Path, flags: &[&str]) -> String {
 
 #[test]
 fn a_copy_of_a_running_server_does_not_vote() {
-    let dir = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let dir = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let servers = three_servers(dir.path(), QUICK);
     let to = dir.path().join("copy");
     copy_folder(&dir.path().join("s2"), &to);
@@ -143,7 +143,7 @@ fn a_copy_of_a_running_server_does_not_vote() {
 
 #[test]
 fn a_second_agent_with_the_identity_of_another_one_stops() {
-    let dir = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let dir = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let server = bootstrapped("server", dir.path());
     let identity = ["-node-id", "11111111-2222-3333-4444-555555555555"];
     let first = Member::start("first", dir.path(), &identity);
@@ -159,7 +159,7 @@ fn a_second_agent_with_the_identity_of_another_one_stops() {
 
 #[test]
 fn a_server_with_an_old_copy_of_its_data_joins_again_as_a_new_one() {
-    let dir = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let dir = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let mut servers = three_servers(dir.path(), QUICK);
     let before = wait::until("three healthy voters", LONG, || healthy_voters(&servers[0]));
     let (data, copy) = (dir.path().join("s3"), dir.path().join("copy"));
@@ -178,7 +178,7 @@ fn a_server_with_an_old_copy_of_its_data_joins_again_as_a_new_one() {
     }
     wait::until_true("the server to have the keys", LONG, || servers[2].get("/v1/kv/19?stale").is_some());
     servers[2].process.kill();
-    std::fs::remove_dir_all(&data).expect("deleting the data folder succeeds");
+    std::fs::remove_dir_all(&data).expect("deleting the data directory succeeds");
     copy_folder(&copy, &data);
     let log = servers[2].refused_restart();
     assert!(log.contains("this server has already acknowledged entry"), "{log}");
@@ -192,7 +192,7 @@ fn a_server_with_an_old_copy_of_its_data_joins_again_as_a_new_one() {
 
 #[test]
 fn the_last_server_of_a_lost_majority_recovers_by_a_file() {
-    let dir = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let dir = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let mut servers = three_servers(dir.path(), QUICK);
     servers[0].put("/v1/kv/kept", b"x");
     wait::until_true("the server to have the key", LONG, || servers[2].get("/v1/kv/kept?stale").is_some());
@@ -201,7 +201,7 @@ fn the_last_server_of_a_lost_majority_recovers_by_a_file() {
         raft["Servers"].as_array().and_then(|rows| rows.iter().find(|row| row["Node"] == "s3")).expect("s3").clone();
     servers.iter_mut().for_each(|server| server.process.kill());
     let folder = dir.path().join("s3/raft");
-    std::fs::create_dir_all(&folder).expect("creating the folder succeeds");
+    std::fs::create_dir_all(&folder).expect("creating the directory succeeds");
     let write = |rows: &Value| std::fs::write(folder.join("peers.json"), rows.to_string()).expect("writing succeeds");
     write(&json!([{"id": "unknown", "address": "127.0.0.1:1"}]));
     let log = refused_start("s3", &dir.path().join("s3"), &["-server"]);

@@ -53,7 +53,7 @@ fn contact(member: &Member) -> (bool, u64) {
 
 #[test]
 fn writes_go_on_at_the_other_servers_when_the_leader_hangs() {
-    let dir = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let dir = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let servers = servers(dir.path());
     servers[1].put("/v1/kv/counter", b"0");
     servers[0].process.signal(Signal::STOP);
@@ -96,7 +96,7 @@ fn follows_with_every_write(servers: &[Member]) {
 #[test]
 #[ignore = "needs root to mount a disk: cargo verify"]
 fn writes_go_on_when_the_disk_of_the_leader_is_slow_or_hangs() {
-    let dir = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let dir = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let disks = NAMES.map(|name| Disk::make(&dir.path().join(name)));
     let started = NAMES
         .into_iter()
@@ -127,7 +127,7 @@ fn writes_go_on_when_the_disk_of_the_leader_is_slow_or_hangs() {
 
 #[test]
 fn a_leader_without_a_quorum_says_so_and_refuses_writes() {
-    let dir = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let dir = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let servers = servers(dir.path());
     assert_eq!(contact(&servers[0]), (true, 0));
     for server in &servers[1..] {
@@ -154,7 +154,7 @@ fn a_leader_without_a_quorum_says_so_and_refuses_writes() {
 
 #[test]
 fn a_leader_that_is_stopped_hands_leadership_over() {
-    let dir = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let dir = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let mut servers = servers(dir.path());
     let mut stopped = servers.remove(0);
     stopped.process.terminate();
@@ -169,7 +169,7 @@ fn a_leader_that_is_stopped_hands_leadership_over() {
 
 #[test]
 fn the_log_names_the_leader_and_says_what_a_server_waits_for() {
-    let dir = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let dir = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let alone = Member::start("alone", dir.path(), &FLAGS);
     let servers = servers(dir.path());
     let leader = format!("leader=\"{}\"", servers[0].name);

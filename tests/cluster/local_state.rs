@@ -45,7 +45,7 @@ fn wait_for_services(when: &str, server: &Member, node: &str, services: &[impl A
 
 /// The number of services that are registered over HTTP.
 const SERVICES: usize = 20;
-/// The environment variable for how long no server answers in the test, such as `60s`.
+/// The environment variable for how long no server responds in the test, such as `60s`.
 const OUTAGE_VARIABLE: &str = "CALLBOARD_OUTAGE";
 /// The default: until the agents follow servers of another cluster.
 const OUTAGE: Duration = Duration::from_secs(6);
@@ -61,7 +61,7 @@ fn servers(dir: &Path) -> Vec<Member> {
     servers
 }
 
-/// Asks an agent for a service until the test ends. An answer may be old, but there is one at any time.
+/// Asks an agent for a service until the test ends. A response may be old, but there is one at any time.
 fn call_until(ended: &AtomicBool, agent: Http) -> usize {
     let mut calls = 0;
     while !ended.load(Ordering::Acquire) {
@@ -75,7 +75,7 @@ fn call_until(ended: &AtomicBool, agent: Http) -> usize {
 #[test]
 fn services_of_a_host_survive_whatever_happens_to_agent_and_servers() {
     let outage = length::from_env(OUTAGE_VARIABLE, OUTAGE).unwrap_or_else(|error| panic!("{error}"));
-    let dir = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let dir = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let backend = Backend::start("fine");
     let address = backend.address.to_string();
     let mut servers = servers(dir.path());
@@ -155,7 +155,7 @@ fn services_of_a_host_survive_whatever_happens_to_agent_and_servers() {
 
         for server in &mut servers {
             server.process.kill();
-            std::fs::remove_dir_all(dir.path().join(&server.name)).expect("the server has a data folder");
+            std::fs::remove_dir_all(dir.path().join(&server.name)).expect("the server has a data directory");
         }
         servers.iter_mut().for_each(Member::restart);
         servers[1].join(&servers[0]);
@@ -181,7 +181,7 @@ impl Drop for End<'_> {
 /// The release before local state kept services in the catalog only; its agents had a copy of it.
 #[test]
 fn an_agent_without_local_state_takes_its_services_from_its_copy_of_the_registry() {
-    let dir = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let dir = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let server = bootstrapped("server", dir.path());
     let mut agent = Member::configured("agent", dir.path(), &[], r#"{"read_replica": true}"#);
     agent.join(&server);
@@ -199,7 +199,7 @@ fn an_agent_without_local_state_takes_its_services_from_its_copy_of_the_registry
     agent.restart();
     wait_for_leader(&agent);
     wait_for_services("started", &server, "agent", &["db ", "web "]);
-    let left = std::fs::read_dir(dir.path().join("agent")).expect("the data folder exists");
+    let left = std::fs::read_dir(dir.path().join("agent")).expect("the data directory exists");
     let left: Vec<String> = left.flatten().map(|file| file.file_name().to_string_lossy().into_owned()).collect();
     assert!(
         !left.iter().any(|file| file.starts_with("log") || file.starts_with("state-")),

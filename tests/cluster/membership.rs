@@ -15,7 +15,7 @@ fn health(member: &Member, node: &str) -> Option<String> {
 
 #[test]
 fn a_server_and_two_client_agents_form_a_cluster() {
-    let dir = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let dir = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let one = bootstrapped("node1", dir.path());
     let two = Member::start("node2", dir.path(), &[]);
     let three = Member::start("node3", dir.path(), &[]);
@@ -81,7 +81,7 @@ fn graceful_leave(mut leaver: Member, others: &[&Member]) {
 
 #[test]
 fn three_servers_start_a_cluster_and_lose_no_write_when_the_leader_is_killed() {
-    let dir = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let dir = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let flags = ["-server", "-bootstrap-expect", "3"];
     let mut servers: Vec<Member> = ["s1", "s2", "s3"].map(|name| Member::start(name, dir.path(), &flags)).into();
     servers[1].join(&servers[0]);
@@ -157,7 +157,7 @@ fn tolerance(member: &Member) -> Option<u64> {
 
 #[test]
 fn autopilot_settings_apply_to_all_servers_as_soon_as_they_change() {
-    let dir = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let dir = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let path = "/v1/operator/autopilot/configuration";
     // Only the settings of the first leader count. The long contact threshold allows for builds on the same machine.
     let first = r#"{"autopilot": {"server_stabilization_time": "1000h", "last_contact_threshold": "20s"}}"#;
@@ -201,7 +201,7 @@ fn autopilot_settings_apply_to_all_servers_as_soon_as_they_change() {
 
 #[test]
 fn a_killed_member_fails_and_can_be_forced_to_leave() {
-    let dir = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let dir = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let one = bootstrapped("node1", dir.path());
     let mut two = Member::start("node2", dir.path(), &[]);
     two.join(&one);
@@ -222,7 +222,7 @@ fn a_killed_member_fails_and_can_be_forced_to_leave() {
 
 #[test]
 fn nodes_with_tls_refuse_a_node_without_a_certificate() {
-    let dir = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let dir = tempfile::tempdir().expect("creating a temporary directory succeeds");
     callboard_tests::tls::certificates(dir.path());
     let file = |name: &str| dir.path().join(name).display().to_string();
     let settings = |role: &str| {
@@ -242,7 +242,7 @@ fn nodes_with_tls_refuse_a_node_without_a_certificate() {
     two.put("/v1/kv/secret", b"x");
     assert!(one.get("/v1/kv/secret").is_some());
 
-    // Connections without a certificate of the authority are refused, with and without TLS.
+    // Connections without a certificate of the CA are refused, with and without TLS.
     let own = one.get("/v1/agent/self").expect("the agent's own data");
     let port = text(&own["Member"]["Tags"]["port"]).parse::<u16>().expect("a port");
     let plain = Http::new(([127, 0, 0, 1], port).into());
@@ -258,7 +258,7 @@ fn nodes_with_tls_refuse_a_node_without_a_certificate() {
 /// Consul's Go client expects it of every server, also while the members change.
 #[test]
 fn any_server_transfers_leadership_and_removes_servers() {
-    let dir = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let dir = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let quick = ["-server", "-hcl", "autopilot { server_stabilization_time = \"1ms\" }"];
     let one = bootstrapped("one", dir.path());
     // It replaces all settings.

@@ -30,7 +30,7 @@ const MALFORMED: [&[u8]; 3] = [b"hello", b"", b"\x03\x01\x05\x03a/9"];
 
 #[test]
 fn malformed_messages_to_the_port_between_nodes_change_nothing() {
-    let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let mut node = Node::durable(folder.path());
     let _ = node.http.put("/v1/kv/before", "x").ok();
     let port = Http::new(node_port(&node));
@@ -50,7 +50,7 @@ fn malformed_messages_to_the_port_between_nodes_change_nothing() {
     }
 }
 
-/// Trusts the authority in a folder, and presents the certificate of a role, if any.
+/// Trusts the CA in a directory, and presents the certificate of a role, if any.
 fn caller(folder: &Path, role: Option<&str>) -> Arc<ClientConfig> {
     let read = |name: &str| CertificateDer::from_pem_file(folder.join(name)).expect("reading the certificate succeeds");
     let mut roots = RootCertStore::empty();
@@ -77,7 +77,7 @@ fn send(to: SocketAddr, tls: Arc<ClientConfig>, path: &str) -> io::Result<String
     line.split(' ').nth(1).map(str::to_owned).ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
 }
 
-/// A node with the certificates in a folder. `verify_incoming` is not set: a node that has an authority verifies with it.
+/// A node with the certificates in a directory. `verify_incoming` is not set: a node that has a CA verifies with it.
 fn node(folder: &Path, verify_server_hostname: bool) -> Node {
     let file = |name: &str| folder.join(name).display().to_string();
     let settings = format!(
@@ -91,7 +91,7 @@ fn node(folder: &Path, verify_server_hostname: bool) -> Node {
 
 #[test]
 fn callers_without_a_certificate_are_refused() {
-    let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     certificates(folder.path());
     for verify_server_hostname in [false, true] {
         let node = node(folder.path(), verify_server_hostname);
@@ -104,7 +104,7 @@ fn callers_without_a_certificate_are_refused() {
 
 #[test]
 fn the_certificate_of_a_client_agent_does_not_reach_consensus() {
-    let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     certificates(folder.path());
     let node = node(folder.path(), true);
     let ask = |role| send(node_port(&node), caller(folder.path(), Some(role)), "/internal/raft/vote");

@@ -41,7 +41,7 @@ fn add_ghosts(server: &Member) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_agent_removes_what_it_does_not_know_and_leaves_applications_alone() {
-    let dir = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let dir = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let server = bootstrapped("server", dir.path());
     let mut agent = Member::start("agent", dir.path(), &[]);
     agent.keep_ports();
@@ -76,7 +76,7 @@ async fn an_agent_removes_what_it_does_not_know_and_leaves_applications_alone() 
     wait_for("the agent returned", &server, &all);
 
     agent.process.kill();
-    std::fs::remove_dir_all(dir.path().join("agent")).expect("the agent has a data folder");
+    std::fs::remove_dir_all(dir.path().join("agent")).expect("the agent has a data directory");
     agent.restart();
     agent.join(&server);
     wait_for("the agent lost its data", &server, &applications);

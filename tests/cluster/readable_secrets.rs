@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 pub(crate) fn cluster(programs: [&Path; 3], dir: &Path) -> Vec<Member> {
     let acl = json!({"enabled": true, "default_policy": "allow", "tokens": {"initial_management": MANAGEMENT}});
     let settings = json!({"acl": acl}).to_string();
-    std::fs::create_dir_all(dir).expect("creating a folder succeeds");
+    std::fs::create_dir_all(dir).expect("creating a directory succeeds");
     let servers: Vec<Member> = ["s1", "s2", "s3"]
         .into_iter()
         .zip(programs)
@@ -50,7 +50,7 @@ pub(crate) fn new_token(server: &Member) -> (String, Value, Value) {
 
 #[test]
 fn a_new_cluster_keeps_secrets_readable() {
-    let dir = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let dir = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let program = binaries::control();
     for server in &cluster([&program; 3], dir.path()) {
         let (_, secret, shown) = new_token(server);

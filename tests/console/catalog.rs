@@ -41,14 +41,14 @@ fn all_files_together_are_small() {
 #[test]
 #[ignore = "needs Chromium: cargo verify"]
 fn the_page_survives_its_server() {
-    let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     run("restart.mjs", Node::durable(folder.path()), &[]);
 }
 
 #[test]
 #[ignore = "needs Chromium: cargo verify"]
 fn a_token_shows_what_it_may_do() {
-    let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let node = Node::guarded(folder.path(), json!({"default_policy": "deny"}));
     run("token.mjs", node, &[callboard_tests::node::MANAGEMENT]);
 }

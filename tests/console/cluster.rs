@@ -20,7 +20,7 @@ fn operators_see_and_change_the_cluster() {
 #[test]
 #[ignore = "needs Chromium: cargo verify"]
 fn tokens_roles_and_policies_are_managed() {
-    let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let node = Node::guarded(folder.path(), json!({"default_policy": "deny"}));
     run("access.mjs", node, &[MANAGEMENT]);
 }

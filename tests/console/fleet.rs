@@ -17,7 +17,7 @@ use crate::harness::{command, converse};
 /// Runs a script at `n1`. It can print `address NODE`, `kill NODE`, `start NODE` and `sidecar FLAGS`, and gets a line of JSON
 /// for each.
 fn run(script: &str, acl: &Value, variables: &[(&str, &str)]) {
-    let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let settings = json!({
         "ui_config": {"enabled": true}, "connect": {"enabled": true}, "autopilot": {"cleanup_dead_servers": false}, "acl": acl,
     });

@@ -14,7 +14,7 @@ use callboard_tests::process::Process;
 /// How long a script may take between two requests to this harness; generous, because other builds may use the machine.
 const SCRIPT_MAX: Duration = Duration::from_secs(180);
 
-/// Runs a script of this folder with the address of a node; `arguments` follow it. The script can print `kill` and
+/// Runs a script of this directory with the address of a node; `arguments` follow it. The script can print `kill` and
 /// `start` to kill the node and to start it again in place.
 ///
 /// # Panics
@@ -32,7 +32,7 @@ pub(crate) fn run(script: &str, node: Node, arguments: &[&str]) {
     });
 }
 
-/// The command for a script of this folder.
+/// The command for a script of this directory.
 pub(crate) fn command(script: &str, node: SocketAddr) -> Command {
     needs::program("chromium");
     let mut command = Command::new(needs::program("node"));
@@ -71,7 +71,7 @@ fn the_declared_types_hold() {
     let modules = needs::npm_modules();
     let compiler = modules.join("typescript/bin/tsc");
     assert!(compiler.is_file(), "{} is missing; `cargo verify install` installs it", compiler.display());
-    let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let project = folder.path().join("tsconfig.json");
     std::fs::write(&project, settings(&modules).to_string()).expect("writing the settings succeeds");
     let output = Command::new(program).arg(compiler).arg("-p").arg(project).output().expect("node starts");

@@ -30,7 +30,7 @@ fn register(http: &Http, id: &str, port: u16) {
 /// The control node is killed and restarted between writes; a watch never returns an older snapshot.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn snapshot_never_older() {
-    let folder = tempfile::tempdir().expect("a temporary folder can be made");
+    let folder = tempfile::tempdir().expect("a temporary directory can be made");
     let mut node = Node::durable(folder.path());
     let http = node.http;
     let client = client(http);
@@ -116,7 +116,7 @@ async fn pick_is_a_member() {
 /// during the outage reads the snapshot from the cache file of the first one.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn outage_keeps_last_good() {
-    let cache = tempfile::tempdir().expect("a temporary folder can be made");
+    let cache = tempfile::tempdir().expect("a temporary directory can be made");
     let mut node = Node::dev();
     let http = node.http;
     register(&http, "web-1", 1001);

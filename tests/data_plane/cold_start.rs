@@ -26,7 +26,7 @@ fn first_call(server: &str, folder: &Path) -> (String, Duration) {
 
 #[test]
 fn without_the_registry_a_client_starts_from_its_cache_file() {
-    let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let backend = Backend::start("hello");
     let node = Node::dev();
     let server = format!("http://{}", node.http.address);

@@ -43,7 +43,7 @@ fn register_repeats_a_lost_registration_and_deregisters_on_a_signal() {
     let node = Node::dev();
     let mut example = start(&node, "register", &[]);
     wait::until_true("the service to be registered", LIMIT, || count(&node, "greeter") == 1);
-    // The node has no data folder: after the restart its registry is empty, and the example must register again.
+    // The node has no data directory: after the restart its registry is empty, and the example must register again.
     let node = node.killed_and_started_in_place();
     wait::until_true("the service to be registered again", LIMIT, || count(&node, "greeter") == 1);
     example.signal(rustix::process::Signal::INT);
@@ -137,7 +137,7 @@ fn sidecar_pair_calls_both_ways() {
 #[test]
 fn demo_shows_traffic_leaving_and_returning_without_a_failed_call() {
     let mut command = Command::new(binaries::example("demo"));
-    // Without `CARGO` it uses the programs in its own folder, which are already built.
+    // Without `CARGO` it uses the programs in its own directory, which are already built.
     command.args(["--for", "20s"]).env_remove("CARGO");
     let mut process = Process::start(&mut command);
     let status = process.wait(LIMIT);

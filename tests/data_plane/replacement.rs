@@ -167,7 +167,7 @@ fn shop(reloads: u64) -> String {
 fn no_request_fails_during_replacements_reloads_renewals_and_kills() {
     let extent = if std::env::var_os("CALLBOARD_SIDECAR_LONG").is_some() { LONG } else { SHORT };
     let node = Node::dev();
-    let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let backends = ["one", "two", "three"].map(Backend::start);
     instance(&node, "web-1", &backends[0]);
     instance(&node, "web-2", &backends[1]);

@@ -176,7 +176,7 @@ fn the_local_application_is_registered_and_drained() {
 #[test]
 fn sidecars_connect_services_by_tls() {
     let node = Node::dev();
-    let folder = tempfile::tempdir().expect("a temporary folder can be made");
+    let folder = tempfile::tempdir().expect("a temporary directory can be made");
     let users = Backend::start("users");
     let write = |name: &str, text: String| {
         let path = folder.path().join(name);

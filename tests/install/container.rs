@@ -18,21 +18,21 @@ struct Image {
 
 impl Image {
     fn build(context: &Path, root: PathBuf) -> Image {
-        let file = fs::read_to_string(context.join("Containerfile")).expect("the folder has a container file");
+        let file = fs::read_to_string(context.join("Containerfile")).expect("the directory has a container file");
         for line in file.lines().filter_map(|line| line.strip_prefix("COPY ")) {
             let words: Vec<&str> = line.split(' ').collect();
             let [options @ .., from, to] = &words[..] else { panic!("COPY {line}") };
             let to = root.join(to.trim_start_matches('/'));
-            fs::create_dir_all(to.parent().expect("a folder")).expect("creating a folder succeeds");
+            fs::create_dir_all(to.parent().expect("a directory")).expect("creating a directory succeeds");
             succeed(Command::new("cp").arg("-r").arg(context.join(from)).arg(&to));
             for owner in options.iter().filter_map(|option| option.strip_prefix("--chown=")) {
                 succeed(Command::new("chown").arg(owner).arg(&to));
             }
         }
         // A container engine adds these files. With glibc linked in, random bytes are read from the devices.
-        fs::create_dir(root.join("dev")).expect("creating a folder succeeds");
+        fs::create_dir(root.join("dev")).expect("creating a directory succeeds");
         succeed(Command::new("cp").args(["-a", "/dev/random", "/dev/urandom"]).arg(root.join("dev")));
-        fs::create_dir(root.join("etc")).expect("creating a folder succeeds");
+        fs::create_dir(root.join("etc")).expect("creating a directory succeeds");
         fs::write(root.join("etc/hosts"), "127.0.0.1 control\n").expect("writing succeeds");
         let image = Image { file, root };
         assert_eq!(image.instruction("FROM"), "scratch");
@@ -58,7 +58,7 @@ impl Image {
 #[ignore = "needs root and the packages: cargo verify long packages"]
 fn long_the_images_run_without_any_library() {
     let packages = binaries::packages();
-    let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let network = Namespace::make("container");
     let build = |name: &str| Image::build(&packages.join("container").join(name), folder.path().join(name));
     let (control, sidecar) = (build("callboard"), build("callboard-sidecar"));

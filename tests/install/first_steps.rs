@@ -17,7 +17,7 @@ const CARGO: &str = "#!/bin/sh\n[ \"$*\" = 'build --package callboard-control --
 
 fn prepare(folder: &Path) {
     let programs = folder.join("target/debug");
-    fs::create_dir_all(&programs).expect("creating folders succeeds");
+    fs::create_dir_all(&programs).expect("creating directories succeeds");
     for program in [binaries::control(), binaries::sidecar()] {
         symlink(&program, programs.join(program.file_name().expect("a program has a name"))).expect("linking succeeds");
     }
@@ -34,7 +34,7 @@ fn the_first_page_of_the_sidecar_works_when_pasted() {
     let page = binaries::workspace().join("sidecar/docs/first-steps.md");
     let page = fs::read_to_string(page).expect("the page exists");
     let (stop, steps) = commands(&page).split_last().map(|(stop, steps)| (*stop, steps.concat())).expect("commands");
-    let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     prepare(folder.path());
     // The last block ends what the others have started; before that, the test looks at it.
     let script = format!(

@@ -18,7 +18,7 @@ const LIMIT: Duration = Duration::from_secs(60);
 /// A user of the range that systemd takes for `DynamicUser`.
 const DYNAMIC_USER: &str = "61184:61184";
 
-/// An application that answers one request, when it reads a line.
+/// An application that responds to one request, when it reads a line.
 const SLOW_APPLICATION: &str = r#"
 import socket
 listener = socket.create_server(("127.0.0.1", 8080))
@@ -100,7 +100,7 @@ impl Unit {
 #[ignore = "needs root and the packages: cargo verify long packages"]
 fn long_the_packages_install_upgrade_and_leave_nothing_behind() {
     let packages = binaries::packages();
-    let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let root = folder.path().join("root");
     let arguments = ["--mount", "debootstrap", "--variant=minbase", "--include=systemd,procps", "bookworm"];
     succeed(Command::new("unshare").args(arguments).arg(&root));

@@ -27,13 +27,13 @@ impl Reader {
         Reader {
             page: fs::read_to_string(binaries::workspace().join(format!("control/docs/{name}.md")))
                 .expect("the page exists"),
-            folder: tempfile::tempdir().expect("creating a temporary folder succeeds"),
+            folder: tempfile::tempdir().expect("creating a temporary directory succeeds"),
             network: Namespace::make(&format!("page-{name}")),
         }
     }
 
     fn start(&self, script: &str) -> Session {
-        let programs = binaries::control().parent().expect("a program is in a folder").display().to_string();
+        let programs = binaries::control().parent().expect("a program is in a directory").display().to_string();
         let mut bash = self.network.inside(Path::new("bash"));
         bash.current_dir(self.folder.path());
         Session::start(bash, &format!("export PATH='{programs}':\"$PATH\"\n{script}"))

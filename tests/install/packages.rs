@@ -17,10 +17,10 @@ const LIMIT: Duration = Duration::from_secs(60);
 #[ignore = "needs root for network namespaces: cargo verify"]
 fn the_units_of_the_packages_start_both_programs() {
     let dpkg = needs::program("dpkg-deb");
-    let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let (out, root) = (folder.path().join("out"), folder.path().join("root"));
     let control = binaries::control();
-    let programs = control.parent().expect("a program is in a folder");
+    let programs = control.parent().expect("a program is in a directory");
     let mut build = Command::new(programs.join("debian"));
     build.arg("--programs").arg(programs).arg("--out").arg(&out);
     // Programs with symbols are large.

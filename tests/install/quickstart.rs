@@ -10,7 +10,7 @@ use callboard_tests::binaries::workspace;
 use callboard_tests::node::Node;
 use callboard_tests::process::{Process, succeed};
 
-/// The packages that the project needs, with the folder of each.
+/// The packages that the project needs, with the directory of each.
 const PACKAGES: [&str; 2] = ["callboard-proto", "callboard"];
 const LIMIT: Duration = Duration::from_secs(60);
 
@@ -20,7 +20,7 @@ fn cargo(folder: &Path) -> Command {
     command
 }
 
-/// Packages the crates and unpacks them. Returns the folder of each.
+/// Packages the crates and unpacks them. Returns the directory of each.
 fn packages(into: &Path) -> Vec<(&'static str, PathBuf)> {
     let built = workspace().join("target/quickstart");
     let mut package = cargo(workspace());
@@ -48,7 +48,7 @@ fn block<'a>(page: &'a str, language: &str) -> &'a str {
 /// Writes a project with the dependencies and the program of a page. `more` is added to the manifest.
 fn project(folder: &Path, name: &str, page: &str, dependencies: &str, more: &str) -> PathBuf {
     let project = folder.join("project");
-    std::fs::create_dir_all(project.join("src")).expect("creating a folder succeeds");
+    std::fs::create_dir_all(project.join("src")).expect("creating a directory succeeds");
     let package = format!("[package]\nname = \"{name}\"\nversion = \"0.1.0\"\nedition = \"2024\"\n");
     let manifest = format!("{package}\n{dependencies}\n{more}");
     std::fs::write(project.join("Cargo.toml"), manifest).expect("writing succeeds");
@@ -63,7 +63,7 @@ fn the_repository_is_a_git_dependency() {
     if !is_repository.is_ok_and(|output| output.status.success()) {
         callboard_tests::needs::unavailable("a git repository");
     }
-    let folder = tempfile::tempdir().expect("creating a folder succeeds");
+    let folder = tempfile::tempdir().expect("creating a directory succeeds");
     let page = std::fs::read_to_string(workspace().join("sdk/README.md")).expect("the SDK has a page");
     let git = format!("git = \"file://{}\"", workspace().display());
     let dependencies =
@@ -78,7 +78,7 @@ fn the_repository_is_a_git_dependency() {
 #[test]
 #[ignore = "downloads and compiles crates: cargo verify"]
 fn the_program_of_the_crate_page_runs_when_pasted() {
-    let folder = tempfile::tempdir().expect("creating a folder succeeds");
+    let folder = tempfile::tempdir().expect("creating a directory succeeds");
     let packages = packages(folder.path());
     // The page that the package contains, not that of the repository.
     let page = std::fs::read_to_string(packages[1].1.join("README.md")).expect("the package has a page");

@@ -19,9 +19,9 @@ fn the_page_about_a_secure_cluster_works_when_pasted() {
     let page = fs::read_to_string(page).expect("the page exists");
     let blocks = commands(&page);
     let [prepare, start, steps @ ..] = &blocks[..] else { panic!("the page has {} blocks", blocks.len()) };
-    let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let network = Namespace::make("secure");
-    let programs = binaries::control().parent().expect("a program is in a folder").display().to_string();
+    let programs = binaries::control().parent().expect("a program is in a directory").display().to_string();
     let run = |folder: &str, script: &str| {
         let script = format!("export PATH='{programs}':\"$PATH\"\ncd '{folder}'\n{script}");
         Session::start(network.inside(&bash), &script)

@@ -32,7 +32,7 @@ const STATE_MAX: Duration = Duration::from_secs(40);
 fn prometheus_discovers_scrapes_and_drops_instances() {
     let named = std::env::var_os("CALLBOARD_PROMETHEUS").map(PathBuf::from);
     let program = named.unwrap_or_else(|| needs::program("prometheus"));
-    let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let services = Services::start("Prometheus", folder.path());
     let port = free_port();
     let http = services.node.http;
@@ -68,7 +68,7 @@ fn prometheus_discovers_scrapes_and_drops_instances() {
 #[ignore = "needs victoria-metrics: cargo verify"]
 fn victoria_metrics_discovers_scrapes_and_drops_instances() {
     let program = needs::program("victoria-metrics");
-    let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let services = Services::start("VictoriaMetrics", folder.path());
     let port = free_port();
     let mut process = victoria_metrics(&program, folder.path(), port, &services.node.http);

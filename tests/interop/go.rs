@@ -23,7 +23,7 @@ const STEP: Duration = Duration::from_secs(40);
 #[ignore = "needs Go: cargo verify"]
 fn the_go_client_registers_locks_configures_and_watches() {
     let program = needs::go("callboard-interop-go");
-    let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let node = node_for("Go client", folder.path());
     let mut command = Command::new(program);
     command.env("CONSUL_HTTP_ADDR", node.http.address.to_string()).env("CONSUL_HTTP_TOKEN", TOKEN);
@@ -77,7 +77,7 @@ fn terraform_reads_each_resource_as_it_was_written() {
 #[ignore = "needs Go: cargo verify"]
 fn consul_template_renders_all_functions() {
     let program = needs::go("consul-template");
-    let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let node = node_for("consul-template", folder.path());
     let put = |key: &str, value: &str| drop(node.http.put(&format!("/v1/kv/template/{key}"), value).ok());
     put("colour", "red");

@@ -1,4 +1,4 @@
-//! A gRPC server inside the test: an instance of the service `greeter` that answers each call with its name. It accepts TLS
+//! A gRPC server inside the test: an instance of the service `greeter` that responds to each call with its name. It accepts TLS
 //! with the certificate of its service, too, so that Envoy can call it without a second proxy.
 
 use std::convert::Infallible;

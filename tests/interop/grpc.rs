@@ -1,6 +1,6 @@
 //! The same test for gRPC's own balancers in Go, Java, JavaScript and Python, and for Envoy: a program calls the service
 //! `greeter` for each line that it reads, and prints which instance answered.
-//! Also at a client agent, whose streams a server answers.
+//! Also at a client agent, whose streams a server serves.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write as _;
@@ -196,7 +196,7 @@ pub(crate) fn selected<'a>(ports: impl IntoIterator<Item = &'a (&'a str, u16)>, 
 
 /// The whole test of a client at a server, which is killed and started again in the end.
 fn passes(mut client: Client, ring: Ring, start: impl FnOnce(&Http) -> Calls) {
-    let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let node = Node::durable_with(folder.path(), &["-grpc-port", &free_port().to_string()]);
     let mut calls = start(&node.http);
     let _instances = follows_instances_and_rules(&node.http, &mut calls, ring);
@@ -348,7 +348,7 @@ fn envoy_follows_the_rules_that_grpc_ignores() {
 #[ignore = "needs Python packages: cargo verify"]
 fn a_client_agent_passes_streams_on_to_another_server_when_one_fails() {
     let python = needs::python("requests");
-    let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let flags = ["-server", "-bootstrap-expect", "3"];
     let mut servers =
         ["s1", "s2", "s3"].map(|name| Member::start(name, folder.path(), &flags)).into_iter().collect::<Vec<_>>();
@@ -388,7 +388,7 @@ fn has_stream(server: &Member) -> bool {
 #[ignore = "needs Python packages: cargo verify"]
 fn no_call_fails_when_rules_changed_while_the_client_had_no_node() {
     let python = needs::python("requests");
-    let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let port = free_port().to_string();
     let start = || Node::durable_with(folder.path(), &["-grpc-port", &port]);
     let split = |http: &Http, subset: &str| {

@@ -8,7 +8,7 @@ use callboard_tests::binaries::workspace;
 use callboard_tests::node::{MANAGEMENT, Node};
 use serde_json::json;
 
-/// HAProxy sends no token; the node answers DNS queries with its own.
+/// HAProxy sends no token; the node responds to DNS queries with its own.
 pub(crate) const HAPROXY: &str = "HAProxy, by the DNS token of the node";
 /// The programs and their policies.
 const POLICIES: [(&str, &str); 12] = [
@@ -59,7 +59,7 @@ pub(crate) const TOKEN: &str = "7d3f1c52-96f4-4a54-8d3b-5a1c3f0e9b21";
 /// The token of the node's DNS server.
 const DNS_TOKEN: &str = "0b7f4a0e-2d5c-4c8e-9a43-6c1de8a3f7c4";
 
-/// Starts a node with a data folder, on which [`TOKEN`] has the policy of `program`. The requests of the test itself may
+/// Starts a node with a data directory, on which [`TOKEN`] has the policy of `program`. The requests of the test itself may
 /// do everything.
 pub(crate) fn node_for(program: &str, folder: &Path) -> Node {
     let mut node = Node::guarded(folder, json!({"default_policy": "deny", "tokens": {"dns": DNS_TOKEN}}));

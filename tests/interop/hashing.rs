@@ -67,7 +67,7 @@ fn agree(what: &str, proxy: &Http, path: &str, balancer: &Balancer, ask: impl Fn
 fn nginx_and_the_sdk_select_the_same_server_for_a_key() {
     let program = needs::program("nginx");
     let caches = Caches::start();
-    let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let port = free_port();
     let server = |(cache, weight): (&Backend, u32)| format!("        server {} weight={weight};\n", cache.address);
     let servers: String = caches.0.iter().zip(WEIGHTS).map(server).collect();
@@ -98,7 +98,7 @@ fn nginx_and_the_sdk_select_the_same_server_for_a_key() {
 fn envoy_and_the_sdk_select_the_same_server_for_a_key() {
     let program = needs::envoy();
     let caches = Caches::start();
-    let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let port = free_port();
     let process = envoy(&program, folder.path(), port, &caches);
     let proxy = Http::new(([127, 0, 0, 1], port).into());

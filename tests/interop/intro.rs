@@ -33,7 +33,7 @@ fn the_introduction_runs_with_py_consul() {
 fn introduction(package: &str) {
     let python = needs::python(package);
     let redis_server = needs::program("redis-server");
-    let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     // python-consul lists the services of the agent without its token.
     let (node, token) = match package {
         "py-consul" => (node_for("py-consul, introduction", &folder.path().join("node")), TOKEN),
@@ -78,7 +78,7 @@ fn dns_omits_a_stopped_redis() {
     let redis_server = needs::program("redis-server");
     let node = Node::dev();
     let port = free_port();
-    let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let mut redis = Command::new(redis_server);
     redis.args(["--bind", "127.0.0.1", "--save", "", "--appendonly", "no", "--port", &port.to_string()]);
     redis.arg("--dir").arg(folder.path());

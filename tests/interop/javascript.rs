@@ -19,7 +19,7 @@ use crate::page::Client;
 #[test]
 #[ignore = "needs Node.js: cargo verify"]
 fn the_watch_of_node_consul_reports_changes_only() {
-    let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let node = node_for("npm package consul, watch", folder.path());
     let port = node.http.address.port().to_string();
     let said = run("node_consul.mjs", &[&port, guarded::TOKEN]);
@@ -34,7 +34,7 @@ fn the_watch_of_node_consul_reports_changes_only() {
 #[ignore = "needs Node.js: cargo verify"]
 fn every_method_of_node_consul_is_compatible() {
     let node = Node::dev_with(&["-enable-script-checks"]);
-    let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let guarded = methods::guarded(folder.path());
     let guest = Guest::start(folder.path());
     let settings = json!({"http": node.http.address.port(), "acl": guarded.http.address.port(), "token": methods::TOKEN,

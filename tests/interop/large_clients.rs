@@ -47,7 +47,7 @@ fn succeed(command: &mut Command) -> String {
 fn long_ansible_creates_changes_and_removes_everything() {
     // The module `consul` extends a class that py-consul 1.8 does not have.
     let programs = python_with("ansible", &["py-consul==1.2.4", &format!("ansible=={ANSIBLE}")]);
-    let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let node = Node::guarded(folder.path(), json!({"default_policy": "deny"}));
     let key = succeed(Command::new("sh").args(["-c", "openssl genrsa 2048 | openssl rsa -pubout"]));
     let agent = json!({"host": "127.0.0.1", "port": node.http.address.port(), "token": MANAGEMENT});
@@ -66,7 +66,7 @@ fn long_ansible_creates_changes_and_removes_everything() {
 fn long_the_suite_of_py_consul_passes() {
     let programs = python_with("py-consul-suite", &["aiohttp", "pytest", "pytest-asyncio", "requests"]);
     let (python, folder) =
-        (programs.join("python"), tempfile::tempdir().expect("creating a temporary folder succeeds"));
+        (programs.join("python"), tempfile::tempdir().expect("creating a temporary directory succeeds"));
     let download = ["-m", "pip", "download", "--no-deps", "--no-binary=py-consul", &format!("py-consul=={PY_CONSUL}")];
     succeed(Command::new(&python).args(download).current_dir(&folder));
     let archive = format!("py_consul-{PY_CONSUL}.tar.gz");
@@ -86,7 +86,7 @@ fn long_the_java_client_works_over_tls_and_through_an_outage() {
     let libraries = cache("java-consul-client");
     let fetch = ["-q", "-B", "dependency:copy-dependencies", &format!("-DoutputDirectory={}", libraries.display())];
     succeed(Command::new("mvn").args(fetch).current_dir(file("java_client")));
-    let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     for line in ["tls ca create", "tls cert create -server"] {
         succeed(Command::new(binaries::control()).args(line.split(' ')).current_dir(&folder));
     }

@@ -30,7 +30,7 @@ mod xds;
 
 use callboard_tests::port::free_port;
 
-/// The path of a file in the folder of this suite.
+/// The path of a file in the directory of this suite.
 fn file(name: &str) -> std::path::PathBuf {
     std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("interop").join(name)
 }

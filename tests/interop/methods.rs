@@ -32,7 +32,7 @@ fn every_method_of_python_consul_is_compatible() {
 #[ignore = "needs Python packages: cargo verify"]
 fn every_method_of_py_consul_is_compatible() {
     let node = Node::dev_with(&["-enable-script-checks"]);
-    let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let guarded = guarded(folder.path());
     let guest = Guest::start(folder.path());
     let settings = json!({"http": node.http.address.port(), "acl": guarded.http.address.port(), "token": TOKEN,

@@ -25,7 +25,7 @@ const STATE_MAX: Duration = Duration::from_secs(30);
 #[ignore = "needs haproxy: cargo verify"]
 fn haproxy_follows_the_records_of_a_service() {
     let program = needs::program("haproxy");
-    let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let node = node_for(HAPROXY, &folder.path().join("node"));
     let backends = [Backend::start("one"), Backend::start("two"), Backend::start("three")];
     let register = |number: usize, weight: u32| {
@@ -78,7 +78,7 @@ fn haproxy_follows_the_records_of_a_service() {
 #[ignore = "needs haproxy: cargo verify"]
 fn haproxy_uses_ten_instances_on_one_address() {
     let program = needs::program("haproxy");
-    let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     // HAProxy finds the restarted node by its port.
     let node = Node::durable_with(&folder.path().join("data"), &["-dns-port", &free_port().to_string()]);
     let backends: Vec<Backend> = (0..10).map(|number| Backend::start(&number.to_string())).collect();
@@ -155,7 +155,7 @@ fn dnsmasq_forwards_the_domain() {
     let program = needs::program("dnsmasq");
     let dig = needs::program("dig");
     let node = services();
-    let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let port = free_port();
     let dns = node.dns().address.port();
     let settings = filled("dnsmasq.conf", folder.path(), &[("dns", dns.to_string()), ("port", port.to_string())]);
@@ -193,7 +193,7 @@ fn dnsmasq_forwards_the_domain() {
     client.hold();
 }
 
-/// Every form of a name that the node answers.
+/// Every form of a name that the node resolves.
 #[test]
 #[ignore = "needs dig: cargo verify"]
 fn dig_finds_every_form_of_a_name() {
@@ -285,7 +285,7 @@ fn services() -> Node {
     node
 }
 
-/// The sorted answers to a query.
+/// The sorted answer records of a query.
 fn asked(dig: &Path, port: u16, question: &[&str]) -> Vec<String> {
     let mut lines: Vec<String> = run(dig, port, question, "+short").lines().map(str::to_owned).collect();
     lines.sort();

@@ -32,7 +32,7 @@ const LEADER: &str = "/v1/kv/service/batman/leader";
 fn patroni_fails_over_when_its_leader_is_killed() {
     let python = needs::python("patroni");
     let programs = needs::postgres();
-    let home = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let home = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let node = node_for("Patroni", &home.path().join("node"));
     let user = User::of_postgres();
     std::fs::set_permissions(home.path(), PermissionsExt::from_mode(0o755)).expect("setting the mode succeeds");
@@ -164,7 +164,7 @@ struct Member {
 impl Member {
     fn start(name: &str, home: &Path, user: &User, python: &Path, programs: &Path, node: Http) -> Self {
         let folder = home.join(name);
-        std::fs::create_dir(&folder).expect("creating the folder succeeds");
+        std::fs::create_dir(&folder).expect("creating the directory succeeds");
         user.own(&folder);
         let (port, rest) = (free_port(), free_port());
         let settings = std::fs::read_to_string(file("patroni.yml"))

@@ -35,10 +35,10 @@ fn output(command: &mut Command) -> Result<String, String> {
 #[ignore = "needs PostgreSQL: cargo verify"]
 fn psql_reaches_a_database_on_a_unix_socket() {
     let programs = needs::postgres();
-    let home = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let home = tempfile::tempdir().expect("creating a temporary directory succeeds");
     std::fs::set_permissions(home.path(), PermissionsExt::from_mode(0o755)).expect("setting the mode succeeds");
     let (folder, user) = (home.path().join("db"), User::of_postgres());
-    std::fs::create_dir(&folder).expect("creating the folder succeeds");
+    std::fs::create_dir(&folder).expect("creating the directory succeeds");
     user.own(&folder);
     let mut create = user.command(&programs.join("initdb"));
     output(create.arg("-D").arg(&folder).args(["-A", "trust", "-U", "postgres", "--no-sync"]))

@@ -17,7 +17,7 @@ const STEP: Duration = Duration::from_secs(40);
 #[ignore = "needs the crate rs-consul: cargo verify"]
 fn rs_consul_uses_keys_locks_registration_and_watches() {
     let program = needs::rs_consul();
-    let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let node = node_for("rs-consul", folder.path());
     let mut command = Command::new(program);
     let mut process = Process::start(command.arg(format!("http://{}", node.http.address)).arg(TOKEN));

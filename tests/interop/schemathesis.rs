@@ -66,7 +66,7 @@ fn tried(token: Option<&str>) {
     let mut agent = Process::start(&mut command);
     let _ = node::addresses(&agent);
 
-    let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let mut command = tester(&network, &python, folder.path(), length, seed);
     if let Some(token) = token {
         command.env("CALLBOARD_TOKEN", token);

@@ -22,7 +22,7 @@ const REFRESH_MAX: Duration = Duration::from_secs(30);
 #[ignore = "needs Java: cargo verify"]
 fn spring_refreshes_a_bean_at_the_first_change() {
     let (java, application) = needs::spring();
-    let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let node = node_for("Spring Cloud Consul, settings", folder.path());
     let put = |value: &str| drop(node.http.put("/v1/kv/config/shop/greeting", value).ok());
     put("one");

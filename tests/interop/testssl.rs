@@ -14,7 +14,7 @@ use crate::page::Client;
 #[ignore = "needs testssl: cargo verify"]
 fn the_https_port_has_no_finding_above_low() {
     let program = needs::program("testssl");
-    let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     // The tool requires a revocation list for every certificate, so this one contains its address.
     for arguments in [
         &["tls", "ca", "create"][..],

@@ -18,7 +18,7 @@ const PATIENCE: Duration = Duration::from_secs(30);
 #[ignore = "needs curl: cargo verify"]
 fn curl_uses_the_api() {
     let curl = needs::program("curl");
-    let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let node = node_for("curl", folder.path());
     let base = format!("http://{}/v1", node.http.address);
     let token = format!("X-Consul-Token: {TOKEN}");
@@ -85,7 +85,7 @@ fn curl_uses_a_unix_socket() {
         // The server beside a client agent has the same settings, and would take the socket.
         return;
     }
-    let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let socket = folder.path().join("http.sock");
     let settings = json!({"addresses": {"http": format!("127.0.0.1 unix://{}", socket.display())}});
     let path = folder.path().join("settings.json");
@@ -105,7 +105,7 @@ fn crypt_stores_encrypted_settings() {
     let crypt = needs::program("crypt-xordataexchange");
     let gpg = needs::program("gpg");
     let node = Node::dev();
-    let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let path = |name: &str| folder.path().join(name).display().to_string();
     keys(&gpg, folder.path());
     std::fs::write(path("settings.json"), b"{\"colour\": \"red\"}").expect("writing the file succeeds");
@@ -133,7 +133,7 @@ fn crypt_stores_encrypted_settings() {
 /// Creates a key pair, and both keyrings as files.
 fn keys(gpg: &Path, folder: &Path) {
     let home = folder.join("gnupg");
-    std::fs::create_dir(&home).expect("creating the folder succeeds");
+    std::fs::create_dir(&home).expect("creating the directory succeeds");
     std::fs::set_permissions(&home, std::os::unix::fs::PermissionsExt::from_mode(0o700))
         .expect("setting the mode succeeds");
     let gpg = |arguments: &[&str]| {

@@ -127,7 +127,7 @@ struct Stage {
 impl Stage {
     fn start(watch: bool) -> Self {
         let program = needs::traefik();
-        let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
+        let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
         let node = node_for("Traefik", &folder.path().join("node"));
         // The key-value provider fails to start without its root key.
         let _ = node.http.put("/v1/kv/traefik/http/middlewares/none/stripprefix/prefixes/0", "/none").ok();

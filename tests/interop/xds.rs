@@ -105,7 +105,7 @@ fn grpc_and_the_sdk_select_the_same_instance_for_a_key() {
         ports.push((name, port.as_u64().and_then(|port| u16::try_from(port).ok()).expect("a port is a number")));
     }
     for (user, served) in said["served"].as_object().expect("the users are listed") {
-        assert_eq!(selected(&ports, user), served.as_str().expect("the answer is a name"), "{user}");
+        assert_eq!(selected(&ports, user), served.as_str().expect("the response is a name"), "{user}");
     }
 }
 

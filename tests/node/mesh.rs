@@ -76,7 +76,7 @@ fn a_blocking_query_returns_a_new_certificate_after_a_root_rotation() {
         .expect("one root is active");
     assert_eq!((&new["PrivateKeyBits"], &new["ID"]), (&json!(384), &roots["ActiveRootID"]));
     // The new certificate is valid with only the old root trusted, and with only the new one.
-    let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let chain = folder.path().join("chain.pem");
     std::fs::write(&chain, leaf.json()["CertPEM"].as_str().expect("PEM")).expect("written");
     for root in [old.as_str(), new["RootCert"].as_str().expect("PEM")] {

@@ -37,7 +37,7 @@ fn a_registered_service_is_found_until_its_check_fails() {
 #[test]
 fn a_signal_stops_the_node_gracefully() {
     for signal in [Signal::TERM, Signal::INT] {
-        let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
+        let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
         let mut node = Node::durable(folder.path());
         let _ = node.http.put("/v1/kv/a", "kept").ok();
         node.process.signal(signal);
@@ -50,7 +50,7 @@ fn a_signal_stops_the_node_gracefully() {
 /// systemd ends a service with `Type=notify` that does not say it is ready.
 #[test]
 fn the_service_manager_is_told_of_start_reload_and_stop() {
-    let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let path = folder.path().join("notify");
     let socket = UnixDatagram::bind(&path).expect("binding a socket succeeds");
     socket.set_read_timeout(Some(LIMIT)).expect("setting a time limit succeeds");
@@ -59,7 +59,7 @@ fn the_service_manager_is_told_of_start_reload_and_stop() {
         let length = socket.recv(&mut message).expect("the node sends a message");
         String::from_utf8_lossy(&message[..length]).into_owned()
     };
-    // Readiness does not depend on other nodes: this one never answers.
+    // Readiness does not depend on other nodes: this one never responds.
     let silent = UdpSocket::bind("127.0.0.1:0").expect("binding a socket succeeds");
     let silent = silent.local_addr().expect("a bound socket has an address").to_string();
     let flags = ["-retry-join", &silent].map(str::to_owned);
@@ -94,7 +94,7 @@ fn blocked_reads_are_answered_when_the_node_stops() {
 /// thread per core.
 #[test]
 fn an_idle_node_uses_little_memory() {
-    let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let node = Node::durable(folder.path());
     let _ = node.http.put("/v1/kv/a", "kept").ok();
     let own = callboard_tests::usage::resident(node.process.pid()).expect("the node is running").own / 1024;
@@ -116,7 +116,7 @@ fn a_node_serves_metrics_and_the_console() {
 
 #[test]
 fn the_pid_file_exists_while_the_node_runs() {
-    let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let path = folder.path().join("pid");
     let mut node = Node::dev_with(&["-pid-file", &path.to_string_lossy()]);
     let written = std::fs::read_to_string(&path).expect("the pid file exists");

@@ -18,7 +18,7 @@ fn mode(path: &Path) -> u32 {
 
 #[test]
 fn an_existing_data_folder_loses_the_permissions_of_others() {
-    let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let node = Node::durable(folder.path());
     let log = folder.path().join("log-0000000001.wal");
     assert_eq!((mode(folder.path()), mode(&log)), (0o700, 0o600));
@@ -34,7 +34,7 @@ fn secrets_of_join_settings_are_neither_logged_nor_shown() {
     let node = Node::dev_with(&["-hcl", join]);
     let shown = node.http.get("/v1/agent/self").ok().text();
     assert!(shown.contains("127.0.0.1:1") && !shown.contains("curtain-call"), "{shown}");
-    let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let archive = folder.path().join("debug");
     let mut debug = Command::new(binaries::control());
     debug.args(["debug", "-duration", "1s", "-interval", "1s", "-capture", "agent", "-capture", "host"]);
@@ -83,7 +83,7 @@ fn a_node_answers_to_the_host_names_of_its_settings() {
 
 #[test]
 fn scripts_do_not_get_the_token_of_their_agent() {
-    let dir = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let dir = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let mut command = Command::new(binaries::control());
     command.env("CONSUL_HTTP_TOKEN", "curtain-call");
     let settings = r#"{"enable_script_checks": true}"#;
@@ -100,7 +100,7 @@ fn scripts_do_not_get_the_token_of_their_agent() {
 
 #[test]
 fn a_script_runs_only_where_the_node_allows_its_source() {
-    let dir = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let dir = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let one = Member::configured("one", dir.path(), &["-bootstrap", "-server"], r#"{"enable_script_checks": true}"#);
     wait_for_leader(&one);
     let own = json!({

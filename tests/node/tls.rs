@@ -21,7 +21,7 @@ fn run(folder: &Path, arguments: &[&str]) -> Output {
         .expect("starting the program succeeds")
 }
 
-/// A node that serves HTTPS with the certificates in a folder.
+/// A node that serves HTTPS with the certificates in a directory.
 fn node(folder: &Path, more: &str) -> Node {
     let config = folder.join("tls.hcl");
     let file = |name: &str| folder.join(name).display().to_string();
@@ -35,7 +35,7 @@ fn node(folder: &Path, more: &str) -> Node {
     Node::dev_with(&["-config-file", &config.display().to_string()])
 }
 
-/// Runs a command over HTTPS that trusts the authority in a folder. Returns its output or its error.
+/// Runs a command over HTTPS that trusts the CA in a directory. Returns its output or its error.
 fn ask(port: u16, trusted: &Path, arguments: &[&str], more: &[&str]) -> Result<String, String> {
     let address = format!("https://127.0.0.1:{port}");
     let ca = trusted.join("consul-agent-ca.pem").display().to_string();
@@ -53,12 +53,12 @@ fn ask(port: u16, trusted: &Path, arguments: &[&str], more: &[&str]) -> Result<S
 #[ignore = "slow: cargo verify"]
 fn certificates_are_replaced_while_the_node_runs() {
     let (served, other) = (
-        tempfile::tempdir().expect("creating a temporary folder succeeds"),
-        tempfile::tempdir().expect("creating a temporary folder succeeds"),
+        tempfile::tempdir().expect("creating a temporary directory succeeds"),
+        tempfile::tempdir().expect("creating a temporary directory succeeds"),
     );
     certificates(served.path());
     certificates(other.path());
-    let before = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let before = tempfile::tempdir().expect("creating a temporary directory succeeds");
     std::fs::copy(served.path().join("consul-agent-ca.pem"), before.path().join("consul-agent-ca.pem"))
         .expect("copied");
     let node = node(served.path(), "");
@@ -92,7 +92,7 @@ fn certificates_are_replaced_while_the_node_runs() {
 
 #[test]
 fn verify_incoming_requires_a_client_certificate() {
-    let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     certificates(folder.path());
     let node = node(folder.path(), "verify_incoming = true\n    tls_min_version = \"TLSv1_3\"");
     let port = node.https_port();

@@ -23,7 +23,7 @@ struct Shared {
 }
 
 impl Backend {
-    /// Starts a server on a free port that answers 200 with `body`.
+    /// Starts a server on a free port that responds with 200 and `body`.
     ///
     /// # Panics
     /// When binding to loopback fails.
@@ -71,7 +71,7 @@ impl Drop for Backend {
     }
 }
 
-/// Answers the requests of one connection until it closes; request bodies are not read.
+/// Responds to the requests of one connection until it closes; request bodies are not read.
 fn serve(stream: TcpStream, shared: &Shared) {
     let Ok(mut out) = stream.try_clone() else { return };
     let _ = stream.set_read_timeout(Some(Duration::from_secs(60)));

@@ -1,5 +1,5 @@
 //! The paths of the programs under test. They are built at most once per test process, with the cargo, profile and
-//! target folder of the test; `cargo verify` builds them beforehand and passes the folder.
+//! target directory of the test; `cargo verify` builds them beforehand and passes the directory.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -8,7 +8,7 @@ use std::sync::OnceLock;
 use crate::cargo::cargo;
 use crate::needs;
 
-/// The environment variable with a folder that already contains the programs; nothing is built then.
+/// The environment variable with a directory that already contains the programs; nothing is built then.
 pub const BIN_DIR_VARIABLE: &str = "CALLBOARD_TEST_BIN_DIR";
 
 /// The control node.
@@ -72,7 +72,7 @@ pub fn this_test() -> Command {
 /// The root of the workspace.
 #[must_use]
 pub fn workspace() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the package is in a folder of the workspace")
+    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the package is in a directory of the workspace")
 }
 
 fn program(name: &str) -> PathBuf {
@@ -82,7 +82,7 @@ fn program(name: &str) -> PathBuf {
     path
 }
 
-/// Builds the programs and returns their folder.
+/// Builds the programs and returns their directory.
 fn build() -> PathBuf {
     if let Some(folder) = std::env::var_os(BIN_DIR_VARIABLE) {
         return PathBuf::from(folder);
@@ -102,9 +102,9 @@ fn build() -> PathBuf {
 /// `target/debug` of the running test, which is `target/debug/deps/<suite>-<hash>`.
 fn profile_folder() -> PathBuf {
     let own = std::env::current_exe().expect("the path of this program is known");
-    let folder = own.parent().expect("the program is in a folder");
+    let folder = own.parent().expect("the program is in a directory");
     if folder.file_name().is_some_and(|name| name == "deps") {
-        return folder.parent().expect("deps is in a profile folder").to_path_buf();
+        return folder.parent().expect("deps is in a profile directory").to_path_buf();
     }
     folder.to_path_buf()
 }

@@ -26,7 +26,7 @@ impl ChangeStream {
     /// Opens a stream.
     ///
     /// # Panics
-    /// When the server does not answer with one.
+    /// When the server does not respond with one.
     #[must_use]
     pub fn open(http: Http, path: &str, token: Option<&str>, identity: IdentityOf) -> Self {
         let mut connection = Connection::open(http.address).expect("connecting succeeds");
@@ -72,7 +72,7 @@ impl ChangeStream {
         Ok(line)
     }
 
-    /// The rows of a whole answer by identity, to compare them with those of the stream.
+    /// The rows of a whole response by identity, to compare them with those of the stream.
     ///
     /// # Panics
     /// When it is not a list.

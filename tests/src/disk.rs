@@ -10,7 +10,7 @@ use std::process::{Child, Command, Stdio};
 
 use crate::needs;
 
-/// Mounts the image `$0` on the folder `$1` and runs the remaining arguments as a program.
+/// Mounts the image `$0` on the directory `$1` and runs the remaining arguments as a program.
 const RUN: &str = r#"mount -o loop "$0" "$1" && shift && exec "$@""#;
 
 /// Stops the writes below `$0` until standard input ends, which happens too when the test is killed.
@@ -19,7 +19,7 @@ const FREEZE: &str = r#"fsfreeze --freeze "$0" && echo frozen && read -r _; fsfr
 /// The size of the image, which is sparse.
 const BYTES: u64 = 256 << 20;
 
-/// A disk that is mounted on a folder for one process at a time.
+/// A disk that is mounted on a directory for one process at a time.
 #[derive(Debug)]
 pub struct Disk {
     image: PathBuf,
@@ -38,7 +38,7 @@ impl Disk {
         }
         needs::root();
         let disk = Self { image: folder.with_extension("image"), folder: folder.to_path_buf() };
-        std::fs::create_dir_all(folder).expect("creating the folder succeeds");
+        std::fs::create_dir_all(folder).expect("creating the directory succeeds");
         let image = std::fs::File::create(&disk.image).expect("creating the image succeeds");
         image.set_len(BYTES).expect("a sparse file needs no space");
         let made =

@@ -64,13 +64,13 @@ impl Member {
         Member { process, http, dns, gossip, name: name.to_owned(), command }
     }
 
-    /// Kills the process with SIGKILL and starts it again on the same data folder. Its ports change.
+    /// Kills the process with SIGKILL and starts it again on the same data directory. Its ports change.
     pub fn restart(&mut self) {
         self.process.kill();
         (self.process, self.http, self.dns, self.gossip) = run(&mut self.command);
     }
 
-    /// Kills the process and starts it again on the same data folder, which it must refuse. Returns its log.
+    /// Kills the process and starts it again on the same data directory, which it must refuse. Returns its log.
     ///
     /// # Panics
     /// When the process goes on or ends without an error.
@@ -84,7 +84,7 @@ impl Member {
     /// Has later restarts use the present ports.
     ///
     /// # Panics
-    /// When the member does not answer.
+    /// When the member does not respond.
     pub fn keep_ports(&mut self) {
         let own = own_data(&self.http);
         let server = own["DebugConfig"]["ServerPort"].to_string();
@@ -183,7 +183,7 @@ pub fn leader_of(member: &Member) -> String {
     })
 }
 
-/// Converts the data folder of a stopped node for the released program.
+/// Converts the data directory of a stopped node for the released binary.
 ///
 /// # Panics
 /// When that fails.

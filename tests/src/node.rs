@@ -1,4 +1,4 @@
-//! A control node as a process on free ports: start, request, kill, restart on the same data folder.
+//! A control node as a process on free ports: start, request, kill, restart on the same data directory.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -50,7 +50,7 @@ pub struct Node {
 }
 
 impl Node {
-    /// Starts a node named `n1` without a data folder.
+    /// Starts a node named `n1` without a data directory.
     #[must_use]
     pub fn dev() -> Self {
         Self::dev_with(&[])
@@ -62,7 +62,7 @@ impl Node {
         Self::start(None, flags.iter().map(ToString::to_string).collect())
     }
 
-    /// Starts a node named `n1` with a data folder.
+    /// Starts a node named `n1` with a data directory.
     #[must_use]
     pub fn durable(data_dir: &Path) -> Self {
         Self::durable_with(data_dir, &[])
@@ -74,7 +74,7 @@ impl Node {
         Self::start(Some(data_dir.to_path_buf()), flags.iter().map(ToString::to_string).collect())
     }
 
-    /// Starts a node named `n1` with a data folder and ACLs. `acl` is the `acl` section of its configuration, to which
+    /// Starts a node named `n1` with a data directory and ACLs. `acl` is the `acl` section of its configuration, to which
     /// [`MANAGEMENT`] is added.
     ///
     /// # Panics
@@ -83,7 +83,7 @@ impl Node {
     pub fn guarded(data_dir: &Path, mut acl: Value) -> Self {
         acl["enabled"] = true.into();
         acl["tokens"]["initial_management"] = MANAGEMENT.into();
-        std::fs::create_dir_all(data_dir.join("data")).expect("creating the folder succeeds");
+        std::fs::create_dir_all(data_dir.join("data")).expect("creating the directory succeeds");
         let file = data_dir.join("acl.json");
         std::fs::write(&file, serde_json::json!({"acl": acl}).to_string()).expect("writing the configuration succeeds");
         let file = file.to_str().expect("the path is UTF-8").to_owned();
@@ -151,7 +151,7 @@ impl Node {
         });
     }
 
-    /// Kills the process with SIGKILL and starts a new one on the same data folder.
+    /// Kills the process with SIGKILL and starts a new one on the same data directory.
     ///
     /// # Panics
     /// When the new process does not start.
@@ -219,7 +219,7 @@ impl Node {
         Self::serving(Process::start(command), data_dir.map(Path::to_path_buf), Vec::new())
     }
 
-    /// Waits until the node has a leader and is registered: from then on it answers reads and writes, and the catalog
+    /// Waits until the node has a leader and is registered: from then on it responds to reads and writes, and the catalog
     /// has its initial content.
     fn serving(process: Process, data_dir: Option<PathBuf>, flags: Vec<String>) -> Self {
         let Addresses { http, https, dns } = addresses(&process);
@@ -243,13 +243,13 @@ impl Node {
 struct Server {
     _process: Process,
     gossip: String,
-    /// The data folder of the agent, and of the server if the test has none.
+    /// The data directory of the agent, and of the server if the test has none.
     folder: TempDir,
 }
 
 impl Server {
     fn start(data_dir: Option<&Path>, flags: &[String]) -> Self {
-        let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
+        let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
         let mut command = Node::command(data_dir, &[]);
         // The ports belong to the agent.
         let mut others = flags.iter();

@@ -1,4 +1,4 @@
-//! The allowed dependencies: between packages by `cargo metadata`, and between the folders of a package by the names in
+//! The allowed dependencies: between packages by `cargo metadata`, and between the directories of a package by the names in
 //! its sources.
 
 use std::process::Command;
@@ -29,7 +29,7 @@ const FORBIDDEN: [(&str, &[&str]); 4] = [
     ),
 ];
 
-/// `(folder, allowed paths, words)`: no source file in the folder, except in the allowed paths, contains one of the
+/// `(directory, allowed paths, words)`: no source file in the directory, except in the allowed paths, contains one of the
 /// words.
 const WORDS: [(&str, &[&str], &[&str]); 5] = [
     // The protocol rules and the registry use neither sockets nor a clock.

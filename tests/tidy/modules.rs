@@ -44,7 +44,7 @@ pub(crate) fn read(root: &str, text: &dyn Fn(&str) -> Option<String>) -> Vec<Mod
     modules
 }
 
-/// The position of a module: its file, the folder of its child modules, and its parent.
+/// The position of a module: its file, the directory of its child modules, and its parent.
 struct Place<'a> {
     file: &'a str,
     folder: &'a str,

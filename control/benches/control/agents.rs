@@ -18,7 +18,7 @@ use crate::table::{Aim, Table, median};
 /// The number of agents, and of services on each.
 const AGENTS: usize = 200;
 const SERVICES: usize = 5;
-/// How long processor time is measured.
+/// How long CPU time is measured.
 const IDLE: Duration = Duration::from_secs(20);
 /// How many changes are timed.
 const CHANGES: usize = 100;
@@ -55,7 +55,7 @@ fn start(dir: &TempDir, name: &str, flags: &[&str]) -> Result<Agent> {
     Ok(Agent { process, http: SocketAddr::from((Ipv4Addr::LOCALHOST, http)) })
 }
 
-/// Waits until a path answers with a body that fits.
+/// Waits until a path responds with a body that fits.
 async fn until(what: &str, at: SocketAddr, path: &str, fits: impl Fn(&str) -> bool) -> Result<()> {
     let begun = Instant::now();
     loop {
@@ -135,7 +135,7 @@ pub(crate) async fn measure(table: &mut Table) -> Result<()> {
     Ok(())
 }
 
-/// The time from the acknowledgement of each write to the answer of a blocked read, behind one agent after the other.
+/// The time from the acknowledgement of each write to the response of a blocked read, behind one agent after the other.
 async fn changes(server: SocketAddr, agents: &[Agent]) -> Result<Vec<f64>> {
     let mut writer = Connection::open(server).await?;
     let mut delays = Vec::new();

@@ -1,4 +1,4 @@
-//! What nodes without callers cost: processor time, and how often one of their threads wakes.
+//! What nodes without callers cost: CPU time, and how often one of their threads wakes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

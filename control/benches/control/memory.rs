@@ -1,4 +1,4 @@
-//! Resident memory of a node with a data folder: idle, and with a thousand instances.
+//! Resident memory of a node with a data directory: idle, and with a thousand instances.
 
 use std::time::Duration;
 

@@ -16,7 +16,7 @@ const PROGRAM: &str = env!("CARGO_BIN_EXE_callboard");
 /// The time limit of a start.
 const START_MAX: Duration = Duration::from_secs(30);
 
-/// Creates a folder on the disk of the build, not in memory, because writes must be durable.
+/// Creates a directory on the disk of the build, not in memory, because writes must be durable.
 pub(crate) fn folder() -> Result<TempDir> {
     Ok(tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?)
 }
@@ -33,7 +33,7 @@ pub(crate) struct Node {
 }
 
 impl Node {
-    /// Starts a node with an empty data folder, which accepts as many connections as the load requires.
+    /// Starts a node with an empty data directory, which accepts as many connections as the load requires.
     pub(crate) async fn start() -> Result<Node> {
         Node::start_program(Path::new(PROGRAM)).await
     }
@@ -92,7 +92,7 @@ impl Node {
         Ok(Node { process, http: at(http), dns: at(dns), grpc: at(grpc), program: program.to_owned(), config, dir })
     }
 
-    /// Waits until the node answers a default read, and returns the time this took.
+    /// Waits until the node responds to a default read, and returns the time this took.
     pub(crate) async fn wait_until_serving(&mut self) -> Result<Duration> {
         let begun = Instant::now();
         loop {
@@ -113,7 +113,7 @@ impl Node {
         self.process.kill();
     }
 
-    /// Restarts the process on the same data folder, without waiting until it responds.
+    /// Restarts the process on the same data directory, without waiting until it responds.
     pub(crate) fn start_again(&mut self) {
         self.process = run(&self.program, &self.config);
     }

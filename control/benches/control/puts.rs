@@ -1,7 +1,7 @@
 //! Durable writes: KV puts of 256 bytes by 1 to 256 writers, compared with etcd on the same disk in the same run.
 //!
 //! Each server is measured with its own protocol: HTTP/1.1 with one connection per writer, and gRPC with eight
-//! connections, because etcd's JSON gateway is an internal proxy and would be slower. Processor time per write is
+//! connections, because etcd's JSON gateway is an internal proxy and would be slower. CPU time per write is
 //! printed separately for server and client, because the protocols differ in their cost for the client.
 
 use std::cell::Cell;
@@ -35,7 +35,7 @@ struct Round {
     client_us: f64,
 }
 
-/// Measures clusters of `size` servers. Writes go to the leader; the processor time is that of all servers.
+/// Measures clusters of `size` servers. Writes go to the leader; the CPU time is that of all servers.
 pub(crate) async fn measure(table: &mut Table, effort: Effort, size: usize) -> Result<()> {
     let (nodes, members) = (Node::cluster(size).await?, Etcd::cluster(size).await?);
     let (node, etcd) = (&nodes[0], &members[0]);

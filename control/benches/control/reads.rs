@@ -1,7 +1,7 @@
 //! Reads per second: the health of a service with ten instances and a key, measured with `wrk`, and SRV records,
 //! measured with `dnsperf`.
 //!
-//! Both load generators use one thread, on the same processors as the server. The processor time of a read stands beside
+//! Both load generators use one thread, on the same processors as the server. The CPU time of a read stands beside
 //! that of a bare hyper server that sends the same bytes.
 
 use std::net::SocketAddr;
@@ -15,7 +15,7 @@ use crate::node::Node;
 use crate::table::{Aim, Table};
 use crate::{Effort, bare};
 
-/// The rates, 99th percentiles and processor times of the rounds.
+/// The rates, 99th percentiles and CPU times of the rounds.
 #[derive(Default)]
 struct Rounds {
     per_second: Vec<f64>,

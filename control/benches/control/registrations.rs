@@ -17,7 +17,7 @@ const CONNECTIONS: usize = 16;
 const INSTANCES: usize = 10_000;
 const SERVICES: usize = 1000;
 
-/// Requests per second, and the node's processor time for one in microseconds.
+/// Requests per second, and the node's CPU time for one in microseconds.
 type Cost = (f64, f64);
 
 pub(crate) async fn measure(table: &mut Table, effort: Effort) -> Result<()> {

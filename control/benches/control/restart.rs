@@ -1,4 +1,4 @@
-//! SIGKILL under load with 100,000 keys in the store: the time until the node answers a default read again, and whether
+//! SIGKILL under load with 100,000 keys in the store: the time until the node responds to a default read again, and whether
 //! this read shows every acknowledged write.
 
 use std::time::{Duration, Instant};

@@ -1,5 +1,5 @@
 //! Ten watchers for every service of a large catalog, while each service changes once a second: the time from the
-//! acknowledgement of a change to the first answer of each watcher that includes it.
+//! acknowledgement of a change to the first response of each watcher that includes it.
 
 use std::net::SocketAddr;
 use std::ops::Range;
@@ -161,7 +161,7 @@ async fn lines(stream: &mut TcpStream) -> Result<Vec<u8>> {
     Ok(lines)
 }
 
-/// Notes the present time for the revisions up to that of an answer.
+/// Notes the present time for the revisions up to that of a response.
 fn note(answer: &[u8], first: usize, seen: &mut Vec<Instant>) -> Result<()> {
     if let Some(found) = REVISION.captures_iter(answer).last() {
         let revision: usize = std::str::from_utf8(&found[1])?.parse()?;

@@ -84,7 +84,7 @@ async fn deregister(writer: &mut Connection) -> Result<()> {
     Ok(())
 }
 
-/// Calls until an instance with this answer is reached, and returns the time this took.
+/// Calls until an instance with this response is reached, and returns the time this took.
 async fn until_called(upstream: SocketAddr, answer: &[u8]) -> Result<Duration> {
     let begun = Instant::now();
     loop {

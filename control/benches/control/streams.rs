@@ -50,7 +50,7 @@ async fn readers(table: &mut Table, effort: Effort, size: usize, count: usize, s
 }
 
 struct Round {
-    /// The processor time of the server.
+    /// The CPU time of the server.
     busy: Duration,
     bytes: usize,
     /// The time until the last reader had a change, in milliseconds: the 99th percentile of the changes.

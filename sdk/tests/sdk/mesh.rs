@@ -20,7 +20,7 @@ use tokio::net::TcpListener;
 
 const DOMAIN: &str = "11111111-2222-3333-4444-555555555555.consul";
 
-/// Serves these answers by path. Blocking queries wait forever, because the answers do not change.
+/// Serves these responses by path. Blocking queries wait forever, because the responses do not change.
 async fn registry(answers: HashMap<String, Value>) -> SocketAddr {
     let (listener, answers) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), Arc::new(answers));
     let address = listener.local_addr().unwrap();

@@ -1,4 +1,4 @@
-//! How good the hash policies are, over a million keys: even shares, no key moved needlessly, one answer everywhere.
+//! How good the hash policies are, over a million keys: even shares, no key moved needlessly, the same choice in every process.
 //!
 //! A build without optimisation takes a tenth of the keys: its counts are held to the same bounds where they are exact,
 //! and to bounds widened by the scatter of fewer keys where they are not. `cargo test --release` takes them all.

@@ -14,7 +14,7 @@ use tokio::sync::mpsc;
 
 const EJECTIONS: &str = "callboard_client_ejections_total{service=\"web\"}";
 
-/// An instance that reads whole bodies, behind a sidecar with a short time for answers.
+/// An instance that reads whole bodies, behind a sidecar with a short time for responses.
 async fn reading(response_header: Duration) -> (Instance, Sidecar) {
     let instance = Instance::http1(|request| async move {
         let body = request.into_body().collect().await.ok()?.to_bytes();

@@ -329,7 +329,7 @@ async fn a_request_with_two_lengths_smuggles_no_second_request() {
         assert_eq!(status(&head), 200);
         assert!(body.contains("transfer-encoding: chunked\n") && !body.contains("content-length"), "{body}");
         assert!(body.ends_with("ab"), "{body}");
-        // RFC 9112 section 6.1: such a connection is closed after the answer.
+        // RFC 9112 section 6.1: such a connection is closed after the response.
         assert_eq!(client.rest().await, "");
     }
     assert_eq!(instance.requests(), 2);

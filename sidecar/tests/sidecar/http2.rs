@@ -53,7 +53,7 @@ async fn sidecar(instance: &Instance) -> Sidecar {
     Sidecar::start(config(vec![web]), Source::Fixed(catalog)).await
 }
 
-/// Answers with the body of the request.
+/// Responds with the body of the request.
 fn echo(request: Request<h2::RecvStream>, mut respond: SendResponse<Bytes>) {
     tokio::spawn(async move {
         let mut body = request.into_body();

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio::sync::{Notify, oneshot};
 
-/// A control node that answers reads with the given values, by the beginning of their path, and keeps what is written.
+/// A control node that responds to reads with the given values, by the beginning of their path, and keeps what is written.
 async fn control(values: Vec<(String, Value)>) -> (Instance, Arc<Mutex<Vec<Value>>>) {
     let written = Arc::new(Mutex::new(Vec::new()));
     let (values, seen) = (Arc::new(values), Arc::clone(&written));

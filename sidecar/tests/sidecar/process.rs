@@ -19,7 +19,7 @@ async fn page(port: SocketAddr, path: &str) -> Option<(u16, String)> {
     Some((status(&head), body))
 }
 
-/// Waits until a port answers, or no longer does.
+/// Waits until a port responds, or no longer does.
 async fn until_open(port: SocketAddr, open: bool) {
     let waiting = async {
         while page(port, "/").await.is_some_and(|(status, _)| status == 200) != open {
@@ -98,7 +98,7 @@ async fn a_second_sigterm_does_not_cut_a_request() {
     tokio::time::timeout(PATIENCE, waiting).await.unwrap();
     assert!(page(admin, "/ready").await.unwrap().1.contains("shutting down"));
     program.process.signal(rustix::process::Signal::TERM);
-    // The program has handled the signal when it answers once more.
+    // The program has handled the signal when it responds once more.
     page(admin, "/live").await.unwrap();
     answer.send(()).unwrap();
     assert_eq!(client.answer().await.1, "late");

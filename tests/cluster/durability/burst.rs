@@ -14,7 +14,7 @@ const LIMIT: Duration = Duration::from_secs(60);
 
 #[test]
 fn a_kill_within_a_burst_loses_no_acknowledged_service() {
-    let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let mut node = Node::durable(folder.path());
     let acknowledged = Mutex::new(Vec::new());
     for round in 0..3 {

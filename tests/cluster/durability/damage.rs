@@ -20,7 +20,7 @@ fn number(variable: &str) -> Option<u64> {
 fn three_servers_lose_no_write_to_kills_and_damage() {
     let (rounds, seed) = (number("CALLBOARD_DAMAGE").unwrap_or(4), callboard_tests::seed::seed());
     let mut dice = fastrand::Rng::with_seed(seed);
-    let dir = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let dir = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let (flags, settings) =
         (["-server", "-bootstrap-expect", "3"], r#"{"autopilot": {"cleanup_dead_servers": false}}"#);
     // Addresses of their own, so that no other test takes their ports while they are down.
@@ -54,7 +54,7 @@ fn three_servers_lose_no_write_to_kills_and_damage() {
         let names = |line: &str| line.contains("the log is damaged") && line.contains(&*file.to_string_lossy());
         assert!(log.lines().any(names), "round {round}: damage at byte {place} is not named: {log}");
         for server in &servers {
-            // A server answers from its own registry, once that is current.
+            // A server responds from its own registry, once that is current.
             let keys = wait::until("the keys", LONG, || server.get("/v1/kv/?keys&consistent"));
             let keys: Vec<String> = keys.as_array().expect("an array").iter().map(text).collect();
             let lost: Vec<_> = acknowledged.iter().filter(|key| keys.binary_search(key).is_err()).collect();
@@ -96,7 +96,7 @@ fn newest_segment(folder: &Path) -> (PathBuf, usize) {
 
 #[test]
 fn a_single_server_refuses_a_damaged_log_until_it_is_truncated() {
-    let dir = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let dir = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let (mut server, folder) = (bootstrapped("s", dir.path()), dir.path().join("s"));
     let truncate = || {
         let mut process =

@@ -1,8 +1,8 @@
-//! Full disks and unusable data folders: a clear error, a non-zero exit code, and never an acknowledgement of a write
+//! Full disks and unusable data directories: a clear error, a non-zero exit code, and never an acknowledgement of a write
 //! that is not stored.
 //!
 //! The full disk is a small tmpfs if this process may mount one (root), and a limit on the file size otherwise. File
-//! modes cannot make a folder unwritable for root, so the test puts a file in its place.
+//! modes cannot make a directory unwritable for root, so the test puts a file in its place.
 
 use std::path::Path;
 use std::process::Command;
@@ -13,7 +13,7 @@ use callboard_tests::needs;
 use callboard_tests::node::Node;
 use callboard_tests::process::Process;
 
-/// A folder of limited size: a tmpfs, unmounted when dropped.
+/// A directory of limited size: a tmpfs, unmounted when dropped.
 struct SmallDisk {
     folder: tempfile::TempDir,
 }
@@ -21,7 +21,7 @@ struct SmallDisk {
 impl SmallDisk {
     fn mount(size: &str) -> Self {
         needs::root();
-        let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
+        let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
         let option = format!("size={size}");
         let mut mount = Command::new("mount");
         mount.args(["-t", "tmpfs", "-o", &option, "tmpfs"]).arg(folder.path());
@@ -76,7 +76,7 @@ fn a_full_disk_stops_the_node_without_losing_a_write() {
 /// The same with a limit on the file size, which works without root.
 #[test]
 fn a_file_size_limit_stops_the_node_without_losing_a_write() {
-    let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let mut shell = Command::new("sh");
     // A POSIX shell counts blocks of 512 bytes: 4 MiB. The signal of the limit is ignored, so that the write fails
     // instead.
@@ -100,7 +100,7 @@ fn a_file_size_limit_stops_the_node_without_losing_a_write() {
 
 #[test]
 fn a_data_folder_that_is_a_file_is_refused() {
-    let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let file = folder.path().join("data");
     std::fs::write(&file, b"not a folder").expect("writing the file succeeds");
     refused(&file);
@@ -118,14 +118,14 @@ fn a_read_only_data_folder_is_refused() {
 
 #[test]
 fn a_data_folder_in_use_is_refused() {
-    let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let first = Node::durable(folder.path());
     let _ = first.http.put("/v1/kv/a", "1").ok();
     refused(folder.path());
     assert_eq!(first.http.get("/v1/kv/a?raw").ok().text(), "1", "the first process continues");
 }
 
-/// Starts a node that must exit with an error that names the folder, without printing that it serves.
+/// Starts a node that must exit with an error that names the directory, without printing that it serves.
 fn refused(data_dir: &Path) {
     let mut process = Process::start(&mut Node::command(Some(data_dir), &[]));
     let status = process.wait(Duration::from_secs(20));

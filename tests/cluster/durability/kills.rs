@@ -44,7 +44,7 @@ const FOLLOWED: [&str; 5] = [
 fn fifty_kills_lose_no_acknowledged_write() {
     let seed = callboard_tests::seed::seed();
     let mut dice = fastrand::Rng::with_seed(seed);
-    let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let mut node = Node::durable(folder.path());
     let mut ledgers = vec![Ledger::new(); usize::try_from(KEY_WRITERS + SERVICE_WRITERS).expect("the number is small")];
     let mut indexes = BTreeMap::new();

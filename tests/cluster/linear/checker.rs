@@ -27,7 +27,7 @@ pub(crate) struct Event<Op> {
     pub(crate) op: Op,
 }
 
-/// The most configurations in a search.
+/// The maximum number of configurations in a search.
 const CONFIGURATIONS_MAX: usize = 20_000_000;
 
 /// Whether an order of the operations explains every response.

@@ -128,7 +128,7 @@ fn clients_see_one_history_when_leaders_die_hang_or_are_cut_off() {
     let rounds: Option<u64> = std::env::var(ROUNDS_VARIABLE).ok().map(|text| text.parse().expect("a number of rounds"));
     let clients = if rounds.is_some() { 32 } else { 6 };
     let seed = callboard_tests::seed::seed();
-    let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let mut stage = Stage::open(folder.path());
     let faults = [Fault::Dead, Fault::Hung, Fault::CutOff];
     let mut gaps: BTreeMap<Fault, Vec<Duration>> = BTreeMap::new();

@@ -96,7 +96,7 @@ fn under_kills<Op: Send>(
     seed: u64,
     client: impl Fn(&mut Connection, &mut fastrand::Rng) -> io::Result<()> + Sync,
 ) {
-    let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let mut node = Node::durable(folder.path());
     let ended = AtomicBool::new(false);
     let address = node.http.address;

@@ -98,10 +98,10 @@ pub(super) fn every_table_survives_in_the_data_directory_and_in_a_snapshot(relea
 }
 
 pub(super) fn a_log_with_an_unreadable_entry_opens(release: &str) {
-    let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let mut node = start(release, folder.path(), &[]);
     let _ = node.http.put("/v1/kv/before", "x").ok();
-    // The released program writes the entry and ends, because it cannot read it.
+    // The released binary writes the entry and ends, because it cannot read it.
     let _ = Http::new(node_port(&node)).request("POST", "/internal/propose", b"hello");
     assert!(!node.process.wait(LONG).success());
     let node = Node::durable(folder.path());

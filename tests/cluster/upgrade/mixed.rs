@@ -62,7 +62,7 @@ pub(super) fn a_released_client_agent_goes_on_beside_decisions(release: &str) {
 
 pub(super) fn servers_that_cannot_read_secrets_get_hashes(release: &str) {
     let released = binaries::released(release);
-    let (program, dir) = (binaries::control(), tempfile::tempdir().expect("creating a temporary folder succeeds"));
+    let (program, dir) = (binaries::control(), tempfile::tempdir().expect("creating a temporary directory succeeds"));
     let new = cluster([&program; 3], &dir.path().join("new"));
     let with_secrets = ask(&new[0], "GET", "/v1/snapshot", b"").ok().body;
     let mixed = cluster([&program, &released, &released], &dir.path().join("mixed"));

@@ -1,4 +1,4 @@
-//! A rolling upgrade of three servers from the released program to the present one, under load, and the way back.
+//! A rolling upgrade of three servers from the released binary to the present one, under load, and the way back.
 #![allow(clippy::print_stdout, reason = "the suite prints figures")]
 
 use std::net::SocketAddr;
@@ -19,7 +19,7 @@ fn is_healthy(member: &Member) -> bool {
     member.get("/v1/operator/autopilot/health").is_some_and(|health| has_settled_voters(&health, 3))
 }
 
-/// Restarts a server with another program on the same data folder, as a service manager does.
+/// Restarts a server with another program on the same data directory, as a service manager does.
 fn exchange(servers: &mut [Member], ports: &[[String; 3]], at: usize, program: &Path, dir: &Path) {
     servers[at].process.terminate();
     assert!(servers[at].process.wait(LONG).success(), "{}", servers[at].process.stderr());
@@ -48,7 +48,7 @@ fn start(name: &str, program: &Path, dir: &Path, ports: &[String; 3]) -> Member 
 pub(super) fn servers_are_upgraded_under_load(release: &str) {
     let released = binaries::released(release);
     let present = binaries::control();
-    let dir = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let dir = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let free = [0; 3].map(|port: u16| port.to_string());
     let mut servers: Vec<Member> = ["s1", "s2", "s3"].map(|name| start(name, &released, dir.path(), &free)).into();
     servers[1].join(&servers[0]);

@@ -50,7 +50,7 @@ fn register(member: &Member) {
 
 pub(super) fn services_in_data_directories_stay(release: &str) {
     let released = binaries::released(release);
-    let (present, dir) = (binaries::control(), tempfile::tempdir().expect("creating a temporary folder succeeds"));
+    let (present, dir) = (binaries::control(), tempfile::tempdir().expect("creating a temporary directory succeeds"));
     let names = ["server", "stopped", "killed"];
     let flags = |name: &str| if name == "server" { &["-server", "-bootstrap"][..] } else { &[] };
     let wanted = ["defined", "defined-ttl", "defined-node", "web-1", "web-ttl", "db", "disk"];
@@ -97,7 +97,7 @@ fn sync_fully(program: &Path, dir: &Path, server: &Member, names: &[&str]) -> Me
 
 pub(super) fn services_registered_after_a_downgrade_stay(release: &str) {
     let released = binaries::released(release);
-    let (present, dir) = (binaries::control(), tempfile::tempdir().expect("creating a temporary folder succeeds"));
+    let (present, dir) = (binaries::control(), tempfile::tempdir().expect("creating a temporary directory succeeds"));
     let run = |program: &Path| {
         let member = start(program, dir.path(), "server", &["-server", "-bootstrap"]);
         wait_for_leader(&member);

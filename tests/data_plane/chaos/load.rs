@@ -25,7 +25,7 @@ use crate::chaos::stage::{SERVICE, Stage, TRY_MAX};
 
 /// Calls started per second.
 const RATE: u32 = 150;
-/// The most concurrent calls. Reaching the limit counts as a failure, because the load would no longer be open-loop.
+/// The maximum number of concurrent calls. Reaching the limit counts as a failure, because the load would no longer be open-loop.
 const IN_FLIGHT_MAX: usize = 3000;
 /// The time limit of a call.
 const CALL_MAX: Duration = Duration::from_secs(10);

@@ -1,7 +1,7 @@
-//! The processes of a round: a control node with a data folder, a sidecar and instances. Faults act on them through
+//! The processes of a round: a control node with a data directory, a sidecar and instances. Faults act on them through
 //! this file.
 //!
-//! All files are in one temporary folder, which is removed at the end.
+//! All files are in one temporary directory, which is removed at the end.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -207,7 +207,7 @@ fn start_instance(id: &str, control: &str) -> Instance {
     Instance { id: id.to_owned(), port, process }
 }
 
-/// Copies a folder. A copy taken from a running node is valid, because the store recovers from it as from a power
+/// Copies a directory. A copy taken from a running node is valid, because the store recovers from it as from a power
 /// failure.
 fn copy(from: &Path, to: &Path) -> Result<(), Error> {
     std::fs::create_dir_all(to)?;

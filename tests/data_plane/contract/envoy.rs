@@ -25,7 +25,7 @@ struct Envoy {
 impl Envoy {
     /// Starts Envoy. The listener and the cluster behind it use TLS where they are given a context.
     fn start(program: &Path, listener_tls: Option<Value>, target: u16, cluster_tls: Option<Value>) -> Self {
-        let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
+        let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
         let loopback = |port: u16| json!({"socket_address": {"address": "127.0.0.1", "port_value": port}});
         let mut chain = json!({"filters": [{
             "name": "envoy.filters.network.http_connection_manager",

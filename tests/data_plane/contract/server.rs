@@ -49,7 +49,7 @@ impl Server for Kit {
     }
 }
 
-/// The control node, without a data folder.
+/// The control node, without a data directory.
 pub(crate) struct Program(Option<Node>);
 
 impl Program {

@@ -34,7 +34,7 @@ impl Instance {
         Instance { port: port.expect("it prints its address"), process }
     }
 
-    /// Kills it, and returns the time until a server has it neither in health answers nor in DNS.
+    /// Kills it, and returns the time until a server has it neither in health responses nor in DNS.
     fn kill(&mut self, server: &Member) -> Duration {
         let passing = format!("/v1/health/service/greeter?passing&filter=Service.Port=={}", self.port);
         let dns = Dns::new(server.dns.expect("the server has a DNS port"));
@@ -78,7 +78,7 @@ fn changed_checks(server: &Member) -> Vec<Value> {
 fn processes_stay_through_faults_and_leave_when_they_are_killed() {
     let long = std::env::var("CALLBOARD_PRESENCE").ok().map(|count| count.parse().expect("a number of processes"));
     let count: usize = long.unwrap_or(8);
-    let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let (network, mut servers) = three_servers("presence", folder.path(), &["-dns-port", "0"]);
     servers.iter_mut().for_each(Member::keep_ports);
     let proxy = Proxy::start(servers[2].http.address);

@@ -19,7 +19,7 @@ fn the_documented_client_is_gone_when_it_is_killed_also_at_a_client_agent() {
     let page = std::fs::read_to_string(workspace().join("control/docs/presence.md")).expect("the page exists");
     let (_, program) = page.split_once("```python\n").expect("the page has a program");
     let program = program.split("```").next().expect("a block ends");
-    let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let (server, agent) = (bootstrapped("server", folder.path()), Member::start("agent", folder.path(), &[]));
     agent.join(&server);
     wait_for_leader(&agent);

@@ -24,7 +24,7 @@ fn as_token(node: &Node, token: &str, method: &str, path: &str, body: &str) -> c
 
 #[test]
 fn bootstrap_works_once_and_again_after_a_reset() {
-    let folder = tempfile::tempdir().expect("a temporary folder can be made");
+    let folder = tempfile::tempdir().expect("a temporary directory can be made");
     let node = without_bootstrap(folder.path());
     let first = node.http.put("/v1/acl/bootstrap", "").ok().json();
     assert_eq!(first["Description"], "Bootstrap Token (Global Management)");
@@ -36,9 +36,9 @@ fn bootstrap_works_once_and_again_after_a_reset() {
     let number = text.strip_prefix("Permission denied: ACL bootstrap no longer allowed (reset index: ");
     let number = number.and_then(|rest| rest.strip_suffix(')')).unwrap_or_else(|| panic!("{text}")).to_owned();
     let reset = folder.path().join("data/acl-bootstrap-reset");
-    std::fs::write(&reset, "1").expect("the folder is there");
+    std::fs::write(&reset, "1").expect("the directory is there");
     assert_eq!(node.http.put("/v1/acl/bootstrap", "").status, 403, "a wrong reset index changes nothing");
-    std::fs::write(&reset, &number).expect("the folder is there");
+    std::fs::write(&reset, &number).expect("the directory is there");
     let wanted = "00000000-0000-4000-8000-00000000abcd";
     let second = node.http.put("/v1/acl/bootstrap", json!({"BootstrapSecret": wanted}).to_string()).ok().json();
     assert_eq!(second["SecretID"], wanted);
@@ -75,7 +75,7 @@ fn a_hidden_secret_is_shown_at_creation_and_to_its_own_token_only() {
     let copy = world.root("PUT", &format!("{path}/clone"), r#"{"Description": "copy"}"#).json();
     assert_ne!(copy["SecretID"], secret.as_str());
     assert_eq!(copy["ServiceIdentities"], made["ServiceIdentities"]);
-    // The log and the data folder contain no secret.
+    // The log and the data directory contain no secret.
     let logged = world.node.process.stderr();
     assert!(!logged.contains(&secret) && !logged.contains(copy["SecretID"].as_str().unwrap()));
 }
@@ -83,7 +83,7 @@ fn a_hidden_secret_is_shown_at_creation_and_to_its_own_token_only() {
 /// Terraform, Ansible and people read the secrets of tokens that they created.
 #[test]
 fn holders_of_acl_write_read_secrets_also_after_a_restart() {
-    let folder = tempfile::tempdir().expect("creating a temporary folder succeeds");
+    let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let node = Node::guarded(folder.path(), json!({"default_policy": "deny"}));
     let root = |node: &Node, method: &str, path: &str, body: &str| as_token(node, MANAGEMENT, method, path, body);
     let rules = json!({"Name": "reader", "Rules": "acl = \"read\""}).to_string();
@@ -185,7 +185,7 @@ fn acl_endpoints_answer_401_without_access_control() {
 
 #[test]
 fn tokens_survive_a_restart_and_no_other_file_holds_their_secrets() {
-    let folder = tempfile::tempdir().expect("a temporary folder can be made");
+    let folder = tempfile::tempdir().expect("a temporary directory can be made");
     let node = without_bootstrap(folder.path());
     let root = node.http.put("/v1/acl/bootstrap", "").ok().json()["SecretID"].as_str().unwrap().to_owned();
     let rules = json!({"Name": "p", "Rules": r#"key "k" { policy = "deny" }"#});
@@ -200,7 +200,7 @@ fn tokens_survive_a_restart_and_no_other_file_holds_their_secrets() {
     let node = node.killed_and_started();
     assert_eq!(node.http.get("/v1/kv/k").status, 403);
     assert_eq!(as_token(&node, &root, "GET", "/v1/acl/token/self", "").status, 200);
-    let database = std::fs::read_dir(folder.path().join("data")).expect("the folder is there");
+    let database = std::fs::read_dir(folder.path().join("data")).expect("the directory is there");
     for entry in database.map(|entry| entry.expect("an entry").path()).filter(|path| path.is_file() && *path != file) {
         let bytes = std::fs::read(&entry).expect("a file can be read");
         let found = bytes.windows(secret.len()).any(|window| window == secret.as_bytes());

@@ -103,7 +103,7 @@ fn command(folder: &Path, name: &str, settings: &Value, flags: &[&str]) -> Comma
 
 impl World {
     pub(crate) fn new(settings: Value) -> World {
-        let folder = tempfile::tempdir().expect("a temporary folder can be made");
+        let folder = tempfile::tempdir().expect("a temporary directory can be made");
         let mut acl = json!({"default_policy": "deny"});
         for (name, value) in settings.as_object().into_iter().flatten() {
             acl[name] = value.clone();
@@ -120,7 +120,7 @@ impl World {
 
     /// A client agent with these settings, without tokens for the callers. `prepare` uses the server before the agent starts.
     pub(crate) fn beside_server(own: &Value, prepare: impl FnOnce(Http)) -> World {
-        let folder = tempfile::tempdir().expect("a temporary folder can be made");
+        let folder = tempfile::tempdir().expect("a temporary directory can be made");
         let settings = json!({"acl": closed()});
         let server = Process::start(&mut command(folder.path(), "s1", &settings, &["-server", "-bootstrap"]));
         let http = Http::new(addresses(&server).http);
@@ -138,9 +138,9 @@ impl World {
         World { node, _server: Some(server), secrets: Default::default(), folder }
     }
 
-    /// Whether a file in a data folder contains a text. The folder is `data`, beside a server `n1`, that of the server `s1`.
+    /// Whether a file in a data directory contains a text. The directory is `data`, beside a server `n1`, that of the server `s1`.
     pub(crate) fn stores(&self, folder: &str, text: &str) -> bool {
-        let files = std::fs::read_dir(self.folder.path().join(folder)).expect("the folder exists").flatten();
+        let files = std::fs::read_dir(self.folder.path().join(folder)).expect("the directory exists").flatten();
         files.map(|entry| entry.path()).filter(|path| path.is_file()).any(|path| {
             let bytes = std::fs::read(path).expect("reading the file succeeds");
             bytes.windows(text.len()).any(|window| window == text.as_bytes())

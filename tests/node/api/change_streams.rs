@@ -37,7 +37,7 @@ const QUESTIONS: [(&str, IdentityOf); 9] = [
     ("/v1/session/list", |row| vec![text(row, "/ID")]),
 ];
 
-/// The answer of a plain read with its index.
+/// The response of a plain read with its index.
 fn read(http: Http, path: &str) -> (u64, Value) {
     let reply = http.get(path);
     let index = reply.index();
@@ -108,7 +108,7 @@ fn change(http: Http, random: &mut fastrand::Rng, archive: &mut Option<Vec<u8>>)
 fn lines_lead_to_the_rows_of_a_plain_read() {
     let seed = callboard_tests::seed::seed();
     let mut random = fastrand::Rng::with_seed(seed);
-    let folder = tempfile::tempdir().expect("creating a folder succeeds");
+    let folder = tempfile::tempdir().expect("creating a directory succeeds");
     let (servers, policy) = cluster(folder.path());
     let open = |at: usize, (path, identity)| ChangeStream::open(servers[at].http, path, Some(READER), identity);
     let mut streams = QUESTIONS.map(|question| open(0, question));
@@ -141,7 +141,7 @@ fn lines_lead_to_the_rows_of_a_plain_read() {
 
 #[test]
 fn other_permissions_begin_with_the_whole_answer() {
-    let folder = tempfile::tempdir().expect("creating a folder succeeds");
+    let folder = tempfile::tempdir().expect("creating a directory succeeds");
     let node = Node::guarded(folder.path(), json!({"default_policy": "deny"}));
     let write = |method: &str, path: &str, body: Value| {
         let reply = node.http.request_as(Some(MANAGEMENT), method, path, body.to_string().as_bytes());
@@ -172,7 +172,7 @@ fn other_permissions_begin_with_the_whole_answer() {
 fn a_quiet_stream_tells_that_it_is_alive_and_goes_on() {
     let node = Node::dev();
     let mut stream = ChangeStream::open(node.http, "/v1/kv/a/?recurse", None, |row| vec![text(row, "/Key")]);
-    stream.next_line().expect("the whole answer");
+    stream.next_line().expect("the whole response");
     let written = Instant::now();
     drop(node.http.put("/v1/kv/a/x", "1").ok());
     let index = stream.next_line().expect("the change")["Index"].take();

@@ -9,7 +9,7 @@ use serde_json::json;
 /// Settings of the whole cluster.
 const WITHOUT_TENANTS: [&str; 1] = ["/v1/connect/ca/configuration"];
 
-/// Spring waits for a folder that does not exist, beside one that does, and refreshes all when one wait ends.
+/// Spring waits for a directory that does not exist, beside one that does, and refreshes all when one wait ends.
 #[test]
 fn a_wait_for_a_missing_folder_ends_with_a_change_beside_it() {
     let node = Node::dev();

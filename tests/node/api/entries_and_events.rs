@@ -45,7 +45,7 @@ fn a_blocking_query_for_an_entry_ends_when_it_is_written_or_deleted() {
 
 #[test]
 fn an_invalid_entry_is_refused_with_the_reason() {
-    let folder = tempfile::tempdir().expect("a temporary folder can be made");
+    let folder = tempfile::tempdir().expect("a temporary directory can be made");
     let node = Node::durable(folder.path());
     let http = node.http;
     let check = |entry: Value, status: u16, part: &str| {
@@ -97,7 +97,7 @@ fn slots(http: &Http) -> BTreeMap<String, u64> {
 /// restored with their instance, also after a crash.
 #[test]
 fn an_instance_keeps_its_slot() {
-    let folder = tempfile::tempdir().expect("a temporary folder can be made");
+    let folder = tempfile::tempdir().expect("a temporary directory can be made");
     let node = Node::durable(folder.path());
     let http = node.http;
     let register =

@@ -41,7 +41,7 @@ async fn ask(client: Client, method: &str, path: String, body: &'static [u8]) ->
     if !body.is_empty() {
         sending.send_data(body, true).expect("the body can be sent");
     }
-    let (parts, mut incoming) = answer.await.expect("an answer").into_parts();
+    let (parts, mut incoming) = answer.await.expect("a response").into_parts();
     let mut whole = Vec::new();
     while let Some(piece) = incoming.data().await {
         let piece = piece.expect("the body arrives");

@@ -1,4 +1,4 @@
-//! The log of recent changes, and the topics that changed, as lines that do not end and as answers.
+//! The log of recent changes, and the topics that changed, as lines that do not end and as responses.
 
 use std::time::Instant;
 
@@ -72,7 +72,7 @@ fn a_service_its_checks_and_its_end_are_in_the_log() {
     let answer = std::thread::scope(|scope| {
         let waits = scope.spawn(|| node.http.get(&path).ok().json());
         node.http.put_json("/v1/catalog/deregister", &json!({"Node": "h1"}));
-        waits.join().expect("the answer")
+        waits.join().expect("the response")
     });
     assert_eq!(actions(&answer).len(), 1);
     let refused = node.http.get("/v1/changes?kind=odd");
@@ -111,14 +111,14 @@ fn topics_name_what_to_read_again() {
         let waits = scope.spawn(|| node.http.get(&path).ok().json());
         node.until_waiters(2);
         drop(node.http.put("/v1/kv/app/b", "1").ok());
-        waits.join().expect("the answer")
+        waits.join().expect("the response")
     });
     assert_eq!(answer["Topics"], json!([["kv", "app/b"], ["changes"]]));
 }
 
 #[test]
 fn a_token_learns_only_of_what_it_may_read() {
-    let folder = tempfile::tempdir().expect("creating a folder succeeds");
+    let folder = tempfile::tempdir().expect("creating a directory succeeds");
     let node = Node::guarded(folder.path(), json!({"default_policy": "deny"}));
     until_recording(node.http, Some(MANAGEMENT));
     let write = |path: &str, body: Value| {
@@ -139,7 +139,7 @@ fn a_token_learns_only_of_what_it_may_read() {
         seen.contains("a/open")
     });
     assert!(!seen.contains("secret"), "{seen}");
-    let log = node.http.request_as(Some(secret), "GET", "/v1/changes", b"").expect("an answer").ok();
+    let log = node.http.request_as(Some(secret), "GET", "/v1/changes", b"").expect("a response").ok();
     let keys: Vec<_> = log.json().as_array().expect("a list").iter().map(|row| row["Key"].clone()).collect();
     assert!(keys.contains(&json!("a/open")) && !keys.contains(&json!("b/secret")), "{keys:?}");
     assert_eq!(log.header("X-Consul-Results-Filtered-By-ACLs"), Some("true"));

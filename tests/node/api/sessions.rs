@@ -28,7 +28,7 @@ fn exists(http: &Http, session: &str) -> bool {
 
 /// A node that accepts sessions with a TTL of one second.
 fn node_with_short_ttl() -> (Node, tempfile::TempDir) {
-    let folder = tempfile::tempdir().expect("a temporary folder can be made");
+    let folder = tempfile::tempdir().expect("a temporary directory can be made");
     let file = folder.path().join("short.json");
     std::fs::write(&file, r#"{"session_ttl_min": "1s"}"#).expect("the file can be written");
     let file = file.to_str().expect("the path is UTF-8").to_owned();
@@ -113,7 +113,7 @@ fn a_lost_lock_is_free_after_the_lock_delay() {
 
 #[test]
 fn a_session_keeps_its_lock_over_a_crash_of_the_node() {
-    let folder = tempfile::tempdir().expect("a temporary folder can be made");
+    let folder = tempfile::tempdir().expect("a temporary directory can be made");
     let node = Node::durable(folder.path());
     let mine = session(&node.http, json!({"TTL": "60s", "NodeChecks": []}));
     assert!(acquire(&node.http, "lock", &mine));

@@ -109,7 +109,7 @@ fn a_transaction_respects_the_lock_delay() {
 
 #[test]
 fn the_limits_of_a_transaction_are_in_the_error_text() {
-    let folder = tempfile::tempdir().expect("a temporary folder can be made");
+    let folder = tempfile::tempdir().expect("a temporary directory can be made");
     let file = folder.path().join("limits.json");
     let limits = r#"{"limits": {"kv_max_value_size": 100, "txn_max_req_len": 20000}}"#;
     std::fs::write(&file, limits).expect("the file can be written");

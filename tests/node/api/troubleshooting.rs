@@ -4,10 +4,10 @@ use std::path::Path;
 
 use callboard_tests::binaries::workspace;
 
-/// All sources below a folder, with texts that go on in the next line joined.
+/// All sources below a directory, with texts that go on in the next line joined.
 fn sources(folder: &Path, into: &mut String) {
-    for entry in std::fs::read_dir(folder).expect("the folder exists") {
-        let path = entry.expect("reading the folder succeeds").path();
+    for entry in std::fs::read_dir(folder).expect("the directory exists") {
+        let path = entry.expect("reading the directory succeeds").path();
         if path.is_dir() {
             sources(&path, into);
         } else if path.extension().is_some_and(|extension| extension == "rs") {

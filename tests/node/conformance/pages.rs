@@ -11,8 +11,8 @@ const VECTORS: u8 = 50;
 
 /// The names of the pages, without the README.
 fn pages() -> BTreeSet<String> {
-    let entries = std::fs::read_dir(workspace().join("control/docs/conformance")).expect("the folder exists");
-    let names = entries.map(|entry| entry.expect("a folder can be read").file_name().to_string_lossy().into_owned());
+    let entries = std::fs::read_dir(workspace().join("control/docs/conformance")).expect("the directory exists");
+    let names = entries.map(|entry| entry.expect("a directory can be read").file_name().to_string_lossy().into_owned());
     names.filter_map(|name| Some(name.strip_suffix(".md")?.to_owned())).filter(|name| name != "README").collect()
 }
 
@@ -45,8 +45,8 @@ fn a_test_writes_every_section() {
 }
 
 fn collect(folder: &Path, sources: &mut Vec<PathBuf>) {
-    for entry in std::fs::read_dir(folder).expect("a folder can be read") {
-        let path = entry.expect("a folder can be read").path();
+    for entry in std::fs::read_dir(folder).expect("a directory can be read") {
+        let path = entry.expect("a directory can be read").path();
         if path.is_dir() {
             collect(&path, sources);
         } else if path.extension().is_some_and(|extension| extension == "rs") {

@@ -1,4 +1,4 @@
-//! Incomplete HTTP requests, and bytes that are not HTTP: the node answers with a 4xx status or closes the connection, and
+//! Incomplete HTTP requests, and bytes that are not HTTP: the node responds with a 4xx status or closes the connection, and
 //! applies nothing.
 
 use std::time::Duration;

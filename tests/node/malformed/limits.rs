@@ -30,7 +30,7 @@ fn sparse(path: &Path, length: u64) {
 
 #[test]
 fn a_file_beyond_a_limit_is_refused_at_once() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a directory");
     let file = |name: &str| folder.path().join(name);
     sparse(&file("long.hcl"), (16 << 20) + 1);
     sparse(&file("long.json"), (64 << 20) + 1);

@@ -1,4 +1,4 @@
-//! Invalid DNS packets: the node answers with FORMERR, NOTIMP or REFUSED, or drops packets that it must not answer, such
+//! Invalid DNS packets: the node responds with FORMERR, NOTIMP or REFUSED, or drops packets that it must ignore, such
 //! as responses and packets without a complete id.
 
 use std::time::Duration;

@@ -11,7 +11,7 @@ const ACL: &str = include_str!("data/acl.jsonl");
 
 #[test]
 fn responses_equal_the_recording_or_differ_as_intended() {
-    let folder = tempfile::tempdir().expect("a temporary folder can be made");
+    let folder = tempfile::tempdir().expect("a temporary directory can be made");
     let node = Node::durable(folder.path());
     let played = replay::play(HTTP, node.http, differences::all());
     assert!(played.rows.len() > 150, "the recording is complete");
@@ -24,7 +24,7 @@ fn responses_equal_the_recording_or_differ_as_intended() {
 
 #[test]
 fn responses_with_access_control_equal_the_recording_or_differ_as_intended() {
-    let folder = tempfile::tempdir().expect("a temporary folder can be made");
+    let folder = tempfile::tempdir().expect("a temporary directory can be made");
     let node = Node::guarded(folder.path(), serde_json::json!({"default_policy": "deny"}));
     let played = replay::play(ACL, node.http, acl_differences::all());
     assert!(played.rows.len() > 80, "the recording is complete");

@@ -109,7 +109,7 @@ pub(crate) fn play(recording: &str, http: Http, listed: Vec<Difference>) -> Repl
                     .push(format!("{request} {} {body}\n    {place}: {what}", recorded_token.unwrap_or_default())),
             }
         }
-        let status = exchange["status"].as_u64().expect("an answer has a status");
+        let status = exchange["status"].as_u64().expect("a response has a status");
         rows.push(Row {
             endpoint: format!("{method} {}", description::template(&paths, path).unwrap_or("unknown path")),
             request: describe(path, recorded_token, status),
@@ -124,7 +124,7 @@ pub(crate) fn play(recording: &str, http: Http, listed: Vec<Difference>) -> Repl
 /// The differences from the recorded response, each at `status`, `header X`, `text`, `json` or a path in the JSON.
 fn compare_reply(exchange: &Value, reply: &Reply) -> BTreeSet<(String, String)> {
     let mut found = BTreeSet::new();
-    let status = exchange["status"].as_u64().expect("an answer has a status");
+    let status = exchange["status"].as_u64().expect("a response has a status");
     if status != u64::from(reply.status) {
         found.insert(("status".to_owned(), format!("recorded {status}, ours {} {}", reply.status, reply.text())));
     }

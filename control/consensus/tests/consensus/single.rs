@@ -140,7 +140,7 @@ async fn checkpoints_are_taken_while_writes_go_on() {
     raft.shutdown().await;
 }
 
-/// A folder with two checkpoints and a log that begins after the older one.
+/// A directory with two checkpoints and a log that begins after the older one.
 async fn two_checkpoints(dir: &Path) {
     let (raft, _) = start(dir).await;
     propose(&raft, 0..100).await;
@@ -201,7 +201,7 @@ async fn a_checkpoint_that_cannot_be_written_is_reported_and_tried_again() {
     let dir = tempfile::tempdir().unwrap();
     let options = Options { checkpoint_every: 50, ..options(dir.path()) };
     let raft = Raft::start(options, Journal::default(), None).await.unwrap();
-    // Folders with the names of the temporary files, so that those cannot be created.
+    // Directories with the names of the temporary files, so that those cannot be created.
     for serial in 0..2 {
         std::fs::create_dir(dir.path().join(format!("state-{serial}.tmp"))).unwrap();
     }

@@ -1,4 +1,4 @@
-//! The first call of a fresh process: every adapter waits for the registry's first answer, follows the registry's rules,
+//! The first call of a fresh process: every adapter waits for the registry's first response, follows the registry's rules,
 //! and fails with the true reason.
 
 use std::net::SocketAddr;
@@ -13,10 +13,10 @@ use tokio::io::AsyncWriteExt;
 
 use crate::adapters::backend::echo;
 
-/// How long the registry takes for its first answer.
+/// How long the registry takes for its first response.
 const SLOW: Duration = Duration::from_millis(200);
 
-/// A registry that answers late and lists a server as `users`, and `old`, which is redirected to it.
+/// A registry that responds late and lists a server as `users`, and `old`, which is redirected to it.
 async fn registry() -> (Registry, SocketAddr) {
     let (registry, (address, _)) = (Registry::start(), echo().await);
     registry.add("users", "users-1", address.port());
@@ -120,7 +120,7 @@ async fn the_channel_for_tonic_waits_and_follows_rules() {
         let channel = callboard::tonic::Channel::of(&client, service, Policy::default()).unwrap();
         let mut health = tonic_health::pb::health_client::HealthClient::new(channel);
         let request = tonic_health::pb::HealthCheckRequest { service: String::new() };
-        // The server answers, but does not speak gRPC.
+        // The server responds, but does not speak gRPC.
         let status = health.check(request).await.unwrap_err();
         assert!(!status.message().contains("no endpoint"), "{service}: {status}");
         client.shutdown().await;

@@ -31,7 +31,7 @@ const REQUESTS: usize = 60_000;
 const WARM_UP: usize = 20_000;
 /// The number of requests between two samples.
 const LOOK: usize = 100;
-/// The most refusals of one call; then the least loaded of these servers must accept it, as in the SDK.
+/// The maximum number of refusals of one call; then the least loaded of these servers must accept it, as in the SDK.
 const REFUSALS_MAX: usize = 6;
 /// The required ratio: the factor 1.25 plus 10 % for information that arrives late.
 const RATIO_MAX: f64 = 1.25 * 1.10;

@@ -28,7 +28,7 @@ use tokio::task::JoinHandle;
 pub(crate) type Reply = Response<BoxBody<Bytes, hyper::Error>>;
 type Handler = dyn Fn(Request<Incoming>) -> BoxFuture<'static, Option<Reply>> + Send + Sync;
 
-/// A complete answer.
+/// A complete response.
 pub(crate) fn reply(text: impl Into<Bytes>) -> Reply {
     Response::new(Full::new(text.into()).map_err(|never: Infallible| match never {}).boxed())
 }
@@ -57,7 +57,7 @@ impl Instance {
         Instance::serve(Arc::new(move |request| Box::pin(handler(request))), true).await
     }
 
-    /// Answers every request with a name and the request that arrived.
+    /// Responds to every request with a name and the request that arrived.
     pub(crate) async fn named(name: &'static str) -> Instance {
         Instance::http1(move |request| async move {
             let (head, body) = request.into_parts();
@@ -251,7 +251,7 @@ impl Raw {
         }
     }
 
-    /// Reads one answer with a `Content-Length`: head and body.
+    /// Reads one response with a `Content-Length`: head and body.
     pub(crate) async fn answer(&mut self) -> (String, String) {
         let head = self.until("\r\n\r\n").await;
         let length = head
@@ -277,7 +277,7 @@ impl Raw {
     }
 }
 
-/// Sends one request on a connection of its own and reads the answer.
+/// Sends one request on a connection of its own and reads the response.
 pub(crate) async fn ask(address: SocketAddr, request: &str) -> (String, String) {
     let mut client = Raw::connect(address).await;
     client.write(request).await;

@@ -49,7 +49,7 @@ async fn play_instance(listener: TcpListener, case: &'static Case, patience: Dur
         if !read_until(&mut socket, &mut seen, end, patience).await {
             break;
         }
-        // A proxy that refuses the answer may close first.
+        // A proxy that refuses the response may close first.
         let _ = socket.write_all(answer.as_bytes()).await;
     }
     if !case.stays_open {

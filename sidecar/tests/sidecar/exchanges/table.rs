@@ -16,7 +16,7 @@ pub(crate) struct Case {
     pub(crate) client_does_not_see: &'static [&'static str],
     /// What the sidecar says when it refuses or fails the request. Other proxies use other words.
     pub(crate) says: &'static [&'static str],
-    /// Whether the instance keeps its connection open after the answer.
+    /// Whether the instance keeps its connection open after the response.
     pub(crate) stays_open: bool,
     /// Whether the client reads until the proxy closes.
     pub(crate) client_reads_to_end: bool,

@@ -70,7 +70,7 @@ pub(super) enum Write {
     Gateway {
         service: u8,
     },
-    /// The key size of the certificate authority; a change creates a new root.
+    /// The key size of the CA; a change creates a new root.
     CaKeys {
         keys: u8,
     },

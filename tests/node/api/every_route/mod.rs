@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use Form::{Nanoseconds, Text};
 use rows::{DATA, LEFT_OUT, REQUESTS};
 
-/// How a caller can wait for a change of an answer.
+/// How a caller can wait for a change of a response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Wait {
     /// By `?index=` and the header `X-Consul-Index`.
@@ -82,7 +82,7 @@ fn form(value: &Value) -> Option<Form> {
     }
 }
 
-/// Calls `see` with each duration in an answer: the object that contains it, its field, and its form.
+/// Calls `see` with each duration in a response: the object that contains it, its field, and its form.
 fn durations(object: &str, field: &str, value: &Value, see: &mut impl FnMut(&str, &str, Form)) {
     match value {
         Value::Object(fields) => fields.iter().for_each(|(name, value)| durations(field, name, value, see)),
@@ -95,7 +95,7 @@ fn durations(object: &str, field: &str, value: &Value, see: &mut impl FnMut(&str
     }
 }
 
-/// Whether an answer has fields or rows, by its schema.
+/// Whether a response has fields or rows, by its schema.
 fn is_structured(operation: &Value) -> bool {
     let schema = &operation["responses"]["200"]["content"]["application/json"]["schema"];
     !schema.is_null() && !["boolean", "string"].iter().any(|plain| schema["type"] == *plain)

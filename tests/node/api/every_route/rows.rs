@@ -1,8 +1,8 @@
-//! A request for each operation with a structured answer, in an order in which each finds what it needs.
+//! A request for each operation with a structured response, in an order in which each finds what it needs.
 
 use super::Wait::{self, Hash, Index, Never};
 
-/// Written before the requests, so that every duration occurs in an answer. All are whole seconds.
+/// Written before the requests, so that every duration occurs in a response. All are whole seconds.
 pub(super) const DATA: &[(&str, &str)] = &[
     (
         "/v1/agent/service/register",
@@ -60,7 +60,7 @@ const INTENTION: &str = r#"{"SourceName": "a", "DestinationName": "web", "Action
 const CALLER: &str =
     r#"{"Target": "web", "ClientCertURI": "spiffe://x.consul/ns/default/dc/dc1/svc/a", "ClientCertSerial": "1"}"#;
 
-/// Method, path, body, and how Consul lets a caller wait for a change. `{ID}` is the id in the latest answer that had one.
+/// Method, path, body, and how Consul lets a caller wait for a change. `{ID}` is the id in the latest response that had one.
 pub(super) const REQUESTS: &[(&str, &str, &str, Wait)] = &[
     ("PUT", "/v1/acl/auth-method", METHOD, Never),
     ("PUT", "/v1/acl/auth-method/m", METHOD, Never),
@@ -187,7 +187,7 @@ pub(super) const REQUESTS: &[(&str, &str, &str, Wait)] = &[
     ("PUT", "/v1/txn", r#"[{"Check": {"Verb": "get", "Check": {"Node": "n2", "CheckID": "c"}}}]"#, Never),
 ];
 
-/// Operations that the test cannot send, and why their answers are covered all the same.
+/// Operations that the test cannot send, and why their responses are covered all the same.
 pub(super) const LEFT_OUT: &[(&str, &str)] = &[
     ("PUT /v1/acl/bootstrap", "works once; answers with a token, as PUT /v1/acl/token"),
     ("POST /v1/acl/login", "needs a signed identity; answers with a token, as PUT /v1/acl/token"),

@@ -1,7 +1,7 @@
 //! Every documented field of a request body: sets it in a valid request and looks for its value in a read.
 //!
 //! A field without an entry in `answers.txt` is stored, and a read has its value. `answers.txt` has a reason for every other
-//! field, which the answer of the node confirms.
+//! field, which the response of the node confirms.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,13 +14,13 @@ use serde_json::{Value, json};
 use super::samples::{Samples, Step, leaves, without};
 use super::{Answer, Answers, Operation, letters, node, objects, operations, tests};
 
-/// How to send a body of an operation and read what was stored. In paths, `{Field}` is a field of the answer or the body.
+/// How to send a body of an operation and read what was stored. In paths, `{Field}` is a field of the response or the body.
 struct Exchange {
     operation: &'static str,
     /// The object to create first, with the path of its creation.
     first: Option<(&'static str, &'static str, &'static str)>,
     path: &'static str,
-    /// Empty if the answer shows what was stored.
+    /// Empty if the response shows what was stored.
     reads: &'static [&'static str],
 }
 

@@ -1,8 +1,8 @@
-//! Every documented query parameter: an answer of the node says whether it is honoured, refused or without effect.
+//! Every documented query parameter: a response of the node says whether it is honoured, refused or without effect.
 //!
 //! `parameters.txt` has a line for each parameter, with `*` for any operation:
 //!
-//! - `changes VALUE OTHER`: honoured; the answer differs from the one for the query string OTHER (`-`: none).
+//! - `changes VALUE OTHER`: honoured; the response differs from the one for the query string OTHER (`-`: none).
 //! - `rejects VALUE: TEXT`: honoured; an invalid value is refused with this text.
 //! - `tested: NAME`: honoured, as the test with this name shows.
 //! - `refused VALUE: REASON` and `harmless VALUE: REASON`.
@@ -68,7 +68,7 @@ fn probes() -> Vec<Probe> {
     lines(&data("parameters.txt")).map(parse).collect()
 }
 
-/// The same for two answers that differ only in their place in time.
+/// The same for two responses that differ only in their place in time.
 fn shown(reply: &Reply) -> (u16, String) {
     (reply.status, reply.text())
 }

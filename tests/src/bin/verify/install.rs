@@ -169,7 +169,7 @@ fn python() -> Result<(), String> {
         if std::fs::read_to_string(&complete).is_ok_and(|made| made == wanted) {
             continue;
         }
-        // Patroni runs as another user, which may have no access to a Python in a home folder.
+        // Patroni runs as another user, which may have no access to a Python in a home directory.
         let system = "/usr/bin/python3";
         let python = match (Path::new(system).is_file(), in_path("python3")) {
             (true, _) if name == "patroni" => system,
@@ -269,7 +269,7 @@ fn java_grpc() -> Result<(), String> {
     std::fs::rename(&incomplete, &folder).map_err(|error| format!("creating {}: {error}", folder.display()))
 }
 
-/// A folder in the cache of the checkout, created if missing.
+/// A directory in the cache of the checkout, created if missing.
 fn cache(name: &str) -> Result<PathBuf, String> {
     let folder = workspace().join(".cache").join(name);
     std::fs::create_dir_all(&folder).map_err(|error| format!("creating {}: {error}", folder.display()))?;

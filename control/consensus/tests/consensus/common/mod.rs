@@ -59,12 +59,12 @@ impl Machine for Journal {
     }
 }
 
-/// Settings for a node in a folder that takes checkpoints only on demand.
+/// Settings for a node in a directory that takes checkpoints only on demand.
 pub(crate) fn options(dir: &Path) -> Options {
     Options { data_dir: Some(dir.to_owned()), checkpoint_every: u64::MAX, ..Options::default() }
 }
 
-/// Starts a node in a folder.
+/// Starts a node in a directory.
 pub(crate) async fn start(dir: &Path) -> (Raft, Journal) {
     let journal = Journal::default();
     let raft = Raft::start(options(dir), journal.clone(), None).await.unwrap();
