@@ -36,18 +36,18 @@ pub(crate) const DIFFERENCES: &[Difference] = &[
         proxies: &["haproxy"],
         cases: &["a request without a host is refused", "a host that is none is refused"],
         does: "leaves the refusal to the instance",
-        clause: "RFC 9112 3.2: a server must answer with 400",
+        clause: "RFC 9112 3.2: a server must respond with 400",
     },
     Difference {
         proxies: &["envoy"],
         cases: &["two hosts are refused"],
         does: "joins the two values to one host with a comma",
-        clause: "RFC 9112 3.2: a server must answer with 400",
+        clause: "RFC 9112 3.2: a server must respond with 400",
     },
     Difference {
         proxies: &["haproxy"],
         cases: &["HTTP/1.0 needs no host, and gets no chunks"],
-        does: "calls the instance with HTTP/1.0 as well, and passes on chunks if it answers with them",
+        does: "calls the instance with HTTP/1.0 as well, and passes on chunks if it responds with them",
         clause: "RFC 9112 6.1: an HTTP/1.0 client must not get a transfer coding",
     },
     Difference {
@@ -71,7 +71,7 @@ pub(crate) const DIFFERENCES: &[Difference] = &[
     Difference {
         proxies: &["envoy"],
         cases: &["headers of one hop are removed"],
-        does: "removes the headers that `Connection` names from requests, but not from answers",
+        does: "removes the headers that `Connection` names from requests, but not from responses",
         clause: "RFC 9110 7.6.1: an intermediary must remove them from both",
     },
     Difference {
@@ -112,27 +112,27 @@ pub(crate) const DIFFERENCES: &[Difference] = &[
     },
     Difference {
         proxies: &["haproxy"],
-        cases: &["an answer that ends with its connection arrives whole"],
-        does: "ends the answer by closing the client's connection as well, instead of by chunks",
-        clause: "RFC 9112 6.3 allows both; the client cannot tell such an answer from one that was cut off",
+        cases: &["a response that ends with its connection arrives whole"],
+        does: "ends the response by closing the client's connection as well, instead of by chunks",
+        clause: "RFC 9112 6.3 allows both; the client cannot tell such a response from one that was cut off",
     },
     Difference {
         proxies: &["nginx"],
-        cases: &["trailers of a request arrive", "trailers of an answer arrive where they are wanted"],
+        cases: &["trailers of a request arrive", "trailers of a response arrive where they are wanted"],
         does: "drops them",
         clause: "RFC 9112 7.1.2 allows it",
     },
     Difference {
         proxies: &["haproxy", "nginx", "envoy"],
-        cases: &["HTTP/1.0 gets only the final answer"],
-        does: "passes on every answer",
-        clause: "RFC 9110 15.2: an HTTP/1.0 client must not get a 1xx answer",
+        cases: &["HTTP/1.0 gets only the final response"],
+        does: "passes on every response",
+        clause: "RFC 9110 15.2: an HTTP/1.0 client must not get a 1xx response",
     },
     Difference {
         proxies: &["nginx"],
         cases: &["a body is sent when the instance asks for it", "a body that the instance refuses is not asked for"],
         does: "asks for the body itself, and does not tell the instance that the client waits",
-        clause: "RFC 9110 10.1.1: a proxy must forward the expectation, unless it answers finally",
+        clause: "RFC 9110 10.1.1: a proxy must forward the expectation, unless it sends a final response",
     },
     Difference {
         proxies: &["haproxy"],
@@ -142,14 +142,14 @@ pub(crate) const DIFFERENCES: &[Difference] = &[
     },
     Difference {
         proxies: &["haproxy"],
-        cases: &["an answer without a date gets one"],
+        cases: &["a response without a date gets one"],
         does: "adds none",
-        clause: "RFC 9110 6.6.1: who forwards such an answer and has a clock must add one",
+        clause: "RFC 9110 6.6.1: a proxy that forwards such a response and has a clock must add one",
     },
     Difference {
         proxies: &["nginx"],
         cases: &["the date of the instance is kept"],
         does: "replaces it; with `proxy_pass_header Date` it keeps it, but then adds none where it is missing",
-        clause: "RFC 9110 6.6.1: the header says when the instance made the answer",
+        clause: "RFC 9110 6.6.1: the header says when the instance made the response",
     },
 ];

@@ -239,7 +239,7 @@ pub(crate) const CASES: &[Case] = &[
         ..DEFAULT
     },
     Case {
-        name: "an answer that ends with its connection arrives whole",
+        name: "a response that ends with its connection arrives whole",
         rule: "RFC 9112 6.3",
         instance: &[(HEAD_END, "HTTP/1.1 200 OK\r\n\r\nto the end")],
         client: &[(GET, "to the end\r\n0\r\n\r\n")],
@@ -248,7 +248,7 @@ pub(crate) const CASES: &[Case] = &[
         ..DEFAULT
     },
     Case {
-        name: "an answer that is cut off arrives cut off",
+        name: "a response that is cut off arrives cut off",
         rule: "RFC 9112 8",
         instance: &[(HEAD_END, "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n9\r\nhalf")],
         client: &[(GET, "half")],
@@ -258,7 +258,7 @@ pub(crate) const CASES: &[Case] = &[
         ..DEFAULT
     },
     Case {
-        name: "the answer to HEAD has the length of the body that it does not have",
+        name: "the response to HEAD has the length of the body that it does not have",
         rule: "RFC 9110 9.3.2",
         client: &[("HEAD / HTTP/1.1\r\nhost: a\r\n\r\n", HEAD_END)],
         instance: &[(HEAD_END, "HTTP/1.1 200 OK\r\ncontent-length: 99\r\n\r\n")],
@@ -285,7 +285,7 @@ pub(crate) const CASES: &[Case] = &[
         ..DEFAULT
     },
     Case {
-        name: "trailers of an answer arrive where they are wanted",
+        name: "trailers of a response arrive where they are wanted",
         rule: "RFC 9110 6.5.1",
         client: &[("GET / HTTP/1.1\r\nhost: a\r\nte: trailers\r\nconnection: te\r\n\r\n", "x-sum: 7\r\n\r\n")],
         instance: &[(
@@ -296,7 +296,7 @@ pub(crate) const CASES: &[Case] = &[
     },
     // Answers before the final one
     Case {
-        name: "early hints arrive before the answer",
+        name: "early hints arrive before the response",
         rule: "RFC 9110 15.2",
         client: &[(GET, "link: </a.css>\r\n\r\n"), ("", OK_END)],
         instance: &[(HEAD_END, "HTTP/1.1 103 Early Hints\r\nlink: </a.css>\r\n\r\n"), ("", OK)],
@@ -304,7 +304,7 @@ pub(crate) const CASES: &[Case] = &[
         ..DEFAULT
     },
     Case {
-        name: "HTTP/1.0 gets only the final answer",
+        name: "HTTP/1.0 gets only the final response",
         rule: "RFC 9110 15.2",
         client: &[("GET / HTTP/1.0\r\nhost: a\r\n\r\n", OK_END)],
         instance: &[(HEAD_END, "HTTP/1.1 102 Processing\r\n\r\n"), ("", OK)],
@@ -341,7 +341,12 @@ pub(crate) const CASES: &[Case] = &[
         client_sees: &["set-cookie: a=1\r\nset-cookie: b=2\r\n"],
         ..DEFAULT
     },
-    Case { name: "an answer without a date gets one", rule: "RFC 9110 6.6.1", client_sees: &["\r\ndate: "], ..DEFAULT },
+    Case {
+        name: "a response without a date gets one",
+        rule: "RFC 9110 6.6.1",
+        client_sees: &["\r\ndate: "],
+        ..DEFAULT
+    },
     Case {
         name: "the date of the instance is kept",
         rule: "RFC 9110 6.6.1",
