@@ -85,7 +85,11 @@ fn keyring_replaces_the_gossip_key_at_runtime() {
 #[test]
 fn monitor_shows_log_lines_and_maint_sets_the_reason() {
     let node = Node::dev();
-    let mut monitor = command(&node, "monitor -log-level=info").stdout(Stdio::piped()).spawn().expect("it starts");
+    let mut monitor = command(&node, "monitor -log-level=info")
+        .stdout(Stdio::piped())
+        .stderr(Stdio::null())
+        .spawn()
+        .expect("it starts");
     let mut lines = BufReader::new(monitor.stdout.take().expect("a pipe")).lines();
     // Repeats a reload, which is logged, until the monitor is connected and shows it.
     let found = std::thread::scope(|scope| {

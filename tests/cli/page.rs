@@ -177,6 +177,8 @@ fn command_names() -> Vec<String> {
         let output = Command::new(binaries::control()).args(&names).arg("--help").output().expect("the program starts");
         let help = String::from_utf8_lossy(&output.stdout).into_owned();
         let listed = help.lines().skip_while(|line| *line != "Commands:").skip(1).take_while(|line| !line.is_empty());
+        // A long description continues on a line that is indented further.
+        let listed = listed.filter(|line| !line.starts_with("   "));
         let below: Vec<&str> =
             listed.filter_map(|line| line.split_whitespace().next()).filter(|name| *name != "help").collect();
         if below.is_empty() {

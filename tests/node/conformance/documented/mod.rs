@@ -143,6 +143,7 @@ impl Answers {
 fn source_of(test: &str) -> Option<String> {
     let declares = |text: &str| {
         let before = text.split_once(&format!("fn {test}(")).map(|(before, _)| before.trim_end());
+        let before = before.and_then(|before| before.lines().rfind(|line| !line.contains("#[ignore")));
         before.is_some_and(|before| before.trim_end_matches("async").trim_end().ends_with("test]"))
     };
     fn find(folder: &Path, declares: &dyn Fn(&str) -> bool) -> Option<String> {

@@ -1,6 +1,6 @@
 //! `cargo verify`: the lints, and the tests that `cargo test` ignores, with the time of each step.
 //!
-//! It stops at the first step that fails and prints that step's output. `cargo verify --list` lists the steps. Arguments name
+//! It runs all steps and prints the output of those that fail. `cargo verify --list` lists the steps. Arguments name
 //! steps, test binaries or their top modules: `cargo verify clippy interop wire`. `cargo verify long` does the same with the
 //! steps that take too long for continuous integration.
 #![allow(clippy::print_stdout, reason = "a command-line program prints its result")]
@@ -41,7 +41,7 @@ fn main() -> ExitCode {
         return ExitCode::from(2);
     }
     let start = Instant::now();
-    let reports = std::thread::scope(|scope| {
+    let reports: Vec<Report<'_>> = std::thread::scope(|scope| {
         // The installation mostly waits for downloads, so a full run starts it beside the lints. It ends before any test starts.
         let mut installing = names.is_empty().then(|| scope.spawn(install::everything));
         let wanted = steps.iter().filter(|step| names.is_empty() || names.iter().any(|name| name == step.name));
@@ -49,16 +49,7 @@ fn main() -> ExitCode {
             Some(thread) => run(step.name, step.about, || thread.join().expect("the installation does not panic")),
             None => run(step.name, step.about, step.run),
         });
-        let mut reports = Vec::new();
-        for report in
-            wanted.chain(suites.iter().map(|name| run(name, "the tests with this name", || steps::suite(name))))
-        {
-            reports.push(report);
-            if let Some((_, Err(Stop::Failed(_)), _)) = reports.last() {
-                break;
-            }
-        }
-        reports
+        wanted.chain(suites.iter().map(|name| run(name, "the tests with this name", || steps::suite(name)))).collect()
     });
     summary(command, &reports, start.elapsed())
 }
