@@ -124,7 +124,7 @@ pub(crate) async fn measure(table: &mut Table) -> Result<()> {
         vec![together - alone],
         Aim::AtMost(2.0),
     );
-    let memory = agents.iter().map(|agent| resident(agent.process.pid())).collect::<Result<Vec<_>>>()?;
+    let memory = agents.iter().map(|agent| resident(agent.process.pid())).collect::<Result<Vec<_>, _>>()?;
     let own: Vec<f64> = memory.iter().map(|resident| resident.own as f64 / 1e6).collect();
     let all: Vec<f64> = memory.iter().map(|resident| resident.all as f64 / 1e6).collect();
     table.add("client agent, private memory", "MB", own, Aim::AtMost(5.0));

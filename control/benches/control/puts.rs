@@ -76,7 +76,7 @@ enum Server {
 }
 
 async fn round(server: Server, pids: &[u32], writers: usize, time: Duration) -> Result<Round> {
-    let server_cpu = || pids.iter().map(|pid| cpu(*pid)).sum::<Result<Duration>>();
+    let server_cpu = || pids.iter().map(|pid| cpu(*pid)).sum::<Result<Duration, _>>();
     let stop = Rc::new(Cell::new(false));
     let tasks = LocalSet::new();
     let mut channels = Vec::new();

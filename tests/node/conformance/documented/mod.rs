@@ -142,9 +142,11 @@ impl Answers {
 /// The text of the source file that has a test with this name.
 fn source_of(test: &str) -> Option<String> {
     let declares = |text: &str| {
-        let before = text.split_once(&format!("fn {test}(")).map(|(before, _)| before.trim_end());
+        let before = text
+            .split_once(&format!("fn {test}("))
+            .map(|(before, _)| before.trim_end().trim_end_matches("async").trim_end());
         let before = before.and_then(|before| before.lines().rfind(|line| !line.contains("#[ignore")));
-        before.is_some_and(|before| before.trim_end_matches("async").trim_end().ends_with("test]"))
+        before.is_some_and(|before| before.ends_with("test]"))
     };
     fn find(folder: &Path, declares: &dyn Fn(&str) -> bool) -> Option<String> {
         let entries = std::fs::read_dir(folder).ok()?.flatten().map(|entry| entry.path());

@@ -92,10 +92,10 @@ impl Tally {
             match (text("type"), text("event"), unmet) {
                 ("test", "ok", _) => tally.passed += 1,
                 ("test", "failed", Some(need)) => {
-                    tally.ignored.entry(need.to_owned()).or_default().push(text("name").to_owned())
+                    tally.ignored.entry(need.to_owned()).or_default().push(text("name").to_owned());
                 }
                 ("test", "failed", None) => {
-                    tally.failed.push(format!("FAILED {} {}\n{}", text("name"), text("reason"), text("stdout")))
+                    tally.failed.push(format!("FAILED {} {}\n{}", text("name"), text("reason"), text("stdout")));
                 }
                 _ => {}
             }
