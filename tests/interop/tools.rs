@@ -83,7 +83,7 @@ fn curl_uses_a_unix_socket() {
     let curl = needs::program("curl");
     if server_name() != "n1" {
         // The server beside a client agent has the same settings, and would take the socket.
-        return;
+        needs::unavailable("a node that is not a client agent");
     }
     let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let socket = folder.path().join("http.sock");
