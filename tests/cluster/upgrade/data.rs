@@ -45,7 +45,8 @@ fn fill(http: Http) {
     let session = put("/v1/session/create", json!({"Node": "external", "Checks": ["db-up"]})).json();
     put(&format!("/v1/kv/lock?acquire={}", session["ID"].as_str().expect("a session id")), json!("holder"));
     put("/v1/kv/app/greeting?flags=7", json!("hello"));
-    put("/v1/query", json!({"Name": "primary", "Service": {"Service": "db", "Tags": ["primary"]}}));
+    let query = json!({"Name": "primary", "Service": {"Service": "db", "Tags": ["primary"]}}).to_string();
+    let _ = http.request("POST", "/v1/query", query.as_bytes()).expect("the node responds").ok();
     put("/v1/config", json!({"Kind": "service-defaults", "Name": "db", "Protocol": "http"}));
     put(
         "/v1/config",
