@@ -24,6 +24,7 @@ use crate::relay::{AnsweredBy, answered_by, relay};
 use crate::reply::{self, Failure, Response};
 use crate::request::{Call, FromAgent};
 use crate::request_body::RequestBody;
+use crate::route::{Operation, Route};
 use crate::{Api, absent, browser_guard, change_stream, route_table, server_read, tenancy};
 
 const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
@@ -136,21 +137,9 @@ async fn answer(
                     token,
                     body: body.take(),
                     agent,
+                    unknown: Vec::new(),
                 };
-                let path = entry.route.path;
-                let by = match call.agent {
-                    None => answered_by(api, path, &method, &call.params),
-                    Some(_) => AnsweredBy::ThisNode,
-                };
-                // Boxed, because the state of the largest branch is copied for every request.
-                let answer = match by {
-                    AnsweredBy::Leader => Box::pin(relay(&mut call, method, &target)).await,
-                    AnsweredBy::Server => Box::pin(server_read::read(&call, &target)).await,
-                    AnsweredBy::ThisNode => match catch_up(&call, path, writes).await {
-                        Ok(()) => (operation.run)(&mut call).await,
-                        Err(failure) => Err(failure),
-                    },
-                };
+                let answer = run(&mut call, entry.route, operation, method, &target).await;
                 *body = call.body.take();
                 answer
             }
@@ -159,6 +148,38 @@ async fn answer(
         Err(Failure::Method { method, allowed: entry.allowed.clone() })
     };
     (Some(entry.place), with_common_headers(api, answer.unwrap_or_else(Failure::into_response)))
+}
+
+/// Runs an operation on this node, or passes it to the node that has to respond.
+async fn run(
+    call: &mut Call<'_>,
+    route: &Route,
+    operation: &Operation,
+    method: Method,
+    target: &str,
+) -> Result<Response, Failure> {
+    if !operation.is_local {
+        call.params.all("dc").chain(call.params.all("datacenter")).try_for_each(|name| call.check_datacenter(name))?;
+    }
+    let by = match call.agent {
+        None => answered_by(call.api, route.path, &method, &call.params),
+        Some(_) => AnsweredBy::ThisNode,
+    };
+    // Boxed, because the state of the largest branch is copied for every request.
+    match by {
+        AnsweredBy::Leader => Box::pin(relay(call, method, target)).await,
+        AnsweredBy::Server => Box::pin(server_read::read(call, target)).await,
+        AnsweredBy::ThisNode => {
+            let writes = is_write(&method);
+            if writes {
+                call.note_undeclared(route, operation).await?;
+            }
+            catch_up(call, route.path, writes).await?;
+            let mut response = (operation.run)(call).await.unwrap_or_else(Failure::into_response);
+            call.report_unknown(&mut response);
+            Ok(response)
+        }
+    }
 }
 
 /// The path without escapes; `None` if it is not printable text.

@@ -44,6 +44,7 @@ impl AccessControl for Api {
             token: Some(token),
             body: None,
             agent: None,
+            unknown: Vec::new(),
         };
         let own = self.node_of(agent);
         let permitted = commands.iter().try_for_each(|command| permit(&call, own.as_ref(), command));

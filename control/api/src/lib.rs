@@ -42,6 +42,7 @@ mod server_read;
 mod tenancy;
 mod timestamp;
 mod turns;
+mod unknown_input;
 
 pub use api::{Api, Parts, Reload};
 pub use browser_guard::HostNames;

@@ -50,6 +50,8 @@ pub(crate) struct Call<'a> {
     pub(crate) body: Option<RequestBody>,
     /// The node of the client agent that passed the request on.
     pub(crate) agent: Option<NodeName>,
+    /// The unknown fields and parameters that were found so far; see [`crate::unknown_input`].
+    pub(crate) unknown: Vec<String>,
 }
 
 /// Marks a request that a client agent passed on, with its node.
@@ -63,7 +65,6 @@ impl Call<'_> {
         if let Some(asked) = self.cache_control.as_ref().filter(|_| options.cached) {
             check_cache_control(asked.to_str().map_err(|_| QueryError::CacheControl)?)?;
         }
-        self.check_datacenter(options.datacenter.as_deref().unwrap_or(""))?;
         if options.near.as_deref() == Some(NEAR_AGENT) {
             options.near = Some(self.asked_node().to_string());
         }

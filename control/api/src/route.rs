@@ -54,6 +54,8 @@ pub(crate) struct Operation {
     pub(crate) also: &'static [&'static str],
     /// Whether Consul does not have this operation.
     pub(crate) is_extension: bool,
+    /// Whether the operation ignores `?dc=`. Consul forwards all others to the datacenter that the request names.
+    pub(crate) is_local: bool,
 }
 
 impl Operation {
@@ -62,7 +64,7 @@ impl Operation {
         // A write has a body unless it declares that it has none.
         let body = if matches!(verb, Verb::Put | Verb::Post) { Body::Unstated } else { Body::Empty };
         let (answer, also) = (Body::Unstated, &[] as &[&str]);
-        Operation { verb, about, run, argument, parameters, body, answer, also, is_extension: false }
+        Operation { verb, about, run, argument, parameters, body, answer, also, is_extension: false, is_local: false }
     }
 
     /// Names the path's argument.
@@ -88,6 +90,11 @@ impl Operation {
     /// Declares error statuses whose body has the same schema as a successful response.
     pub(crate) const fn also(self, also: &'static [&'static str]) -> Operation {
         Operation { also, ..self }
+    }
+
+    /// Marks an operation that ignores `?dc=`.
+    pub(crate) const fn local(self) -> Operation {
+        Operation { is_local: true, ..self }
     }
 
     /// Marks an operation that Consul does not have.

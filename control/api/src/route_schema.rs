@@ -110,7 +110,11 @@ pub(crate) const fn parameter(name: &'static str, about: &'static str, value: Va
 
 /// The parameters of every request.
 pub(crate) const EVERY: &[Parameter] = &[
-    parameter("dc", "The datacenter; only this node's datacenter is accepted", Value::Text),
+    parameter(
+        "dc",
+        "The datacenter; another one than this node's is refused, except by operations about the agent",
+        Value::Text,
+    ),
     parameter("pretty", "Indents the response", Value::Flag),
 ];
 

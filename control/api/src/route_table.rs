@@ -70,6 +70,7 @@ const OPENAPI: &[Route] = &[Route {
         static DOCUMENT: LazyLock<Bytes> = LazyLock::new(|| reply::encode(&openapi::describe(all()), true));
         ready(Ok(reply::json_bytes(DOCUMENT.clone())))
     })
+    .local()
     .returns(schema_of::<Map<String, Value>>())
     .extension()],
 }];

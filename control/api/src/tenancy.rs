@@ -14,10 +14,10 @@ const SELECTORS: [(&str, &str, &str); 2] =
 const PARAMETERS: [(&str, &str); 3] =
     [("sg", "Sameness groups"), ("sameness-group", "Sameness groups"), ("authmethod-ns", "Namespaces")];
 
-fn check(place: &str, name: &str, kind: &str, given: Option<&str>) -> Result<(), Failure> {
+fn check(place: &str, name: &str, kind: &str, given: &str) -> Result<(), Failure> {
     match given {
-        None | Some("" | "default") => Ok(()),
-        Some(_) => {
+        "" | "default" => Ok(()),
+        _ => {
             let text = format!("{kind} are a Consul Enterprise feature; only \"default\" is accepted");
             Err(Failure::BadRequest(format!("Invalid {place}: {name:?} - {text}")))
         }
@@ -29,7 +29,7 @@ pub(crate) fn check_headers(headers: &HeaderMap) -> Result<(), Failure> {
     for (given, value) in headers {
         if let Some((name, _, kind)) = SELECTORS.iter().find(|(name, ..)| *name == given.as_str()) {
             // A value that is not text is not the default one.
-            check("header", name, kind, Some(value.to_str().unwrap_or("?")))?;
+            check("header", name, kind, value.to_str().unwrap_or("?"))?;
         }
     }
     Ok(())
@@ -38,7 +38,10 @@ pub(crate) fn check_headers(headers: &HeaderMap) -> Result<(), Failure> {
 /// Checks the query string of a request.
 pub(crate) fn check_params(params: &Params<'_>) -> Result<(), Failure> {
     let all = SELECTORS.iter().map(|(_, name, kind)| (*name, *kind)).chain(PARAMETERS);
-    all.into_iter().try_for_each(|(name, kind)| check("query parameter", name, kind, params.get(name)))
+    for (name, kind) in all {
+        params.all(name).try_for_each(|given| check("query parameter", name, kind, given))?;
+    }
+    Ok(())
 }
 
 #[cfg(test)]
@@ -53,6 +56,7 @@ mod tests {
             ("recurse&ns=team-b", false),
             ("partition=west", false),
             ("ns=*", false),
+            ("ns=&ns=team-b", false),
             ("sg=group", false),
             ("authmethod-ns=team-b", false),
         ] {

@@ -5,14 +5,15 @@
 //! contains the path of the field.
 
 use std::borrow::Cow;
+use std::cell::RefCell;
 use std::fmt;
 
 use serde::de::{self, DeserializeOwned, DeserializeSeed, IntoDeserializer, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, forward_to_deserialize_any};
 use serde_json::{Map, Value};
 
-use super::newer_fields;
 pub(crate) use super::newer_fields::{check_tenancy, is_same_field};
+use super::{newer_fields, unused_fields};
 use crate::json;
 
 /// A value that is parsed and dropped, so that it can neither be stored nor logged.
@@ -84,10 +85,18 @@ impl de::Error for DecodeError {
 /// # Errors
 /// When it is not JSON, a value has the wrong type, or (with [`Unknown::Refuse`]) a field is unknown.
 pub fn from_slice<T: DeserializeOwned>(body: &[u8], unknown: Unknown) -> Result<T, DecodeError> {
+    from_value(parse(body)?, unknown)
+}
+
+/// Parses a body as JSON of any form.
+///
+/// # Errors
+/// When it is empty or not JSON.
+pub fn parse(body: &[u8]) -> Result<Value, DecodeError> {
     if body.iter().all(u8::is_ascii_whitespace) {
         return Err(DecodeError::new("the body is empty; expected a JSON object"));
     }
-    from_value(json::parse(body).map_err(DecodeError::new)?, unknown)
+    json::parse(body).map_err(DecodeError::new)
 }
 
 /// Converts a JSON value that has been parsed already.
@@ -95,15 +104,45 @@ pub fn from_slice<T: DeserializeOwned>(body: &[u8], unknown: Unknown) -> Result<
 /// # Errors
 /// Like [`from_slice`], except for invalid JSON.
 pub fn from_value<T: DeserializeOwned>(value: Value, unknown: Unknown) -> Result<T, DecodeError> {
-    T::deserialize(Loose { value, unknown })
+    T::deserialize(Loose { value, unknown: &UnknownFields { handling: unknown, paths: RefCell::default() } })
 }
 
-struct Loose {
+/// As [`from_value`] with [`Unknown::Ignore`]. Also returns the paths of the fields that neither Consul nor its clients
+/// know, such as `Service.Tag`.
+///
+/// # Errors
+/// When a value has the wrong type.
+pub fn with_unknown_fields<T: DeserializeOwned>(value: Value) -> Result<(T, Vec<String>), DecodeError> {
+    let unknown = UnknownFields { handling: Unknown::Ignore, paths: RefCell::default() };
+    let decoded = T::deserialize(Loose { value, unknown: &unknown })?;
+    Ok((decoded, unknown.paths.into_inner()))
+}
+
+/// The unknown fields of one body.
+struct UnknownFields {
+    handling: Unknown,
+    paths: RefCell<Vec<String>>,
+}
+
+impl UnknownFields {
+    fn count(&self) -> usize {
+        self.paths.borrow().len()
+    }
+
+    /// Puts the name of a parent before all paths but the `earlier` ones.
+    fn add_parent(&self, earlier: usize, parent: &dyn fmt::Display) {
+        for path in &mut self.paths.borrow_mut()[earlier..] {
+            *path = format!("{parent:.64}.{path}");
+        }
+    }
+}
+
+struct Loose<'a> {
     value: Value,
-    unknown: Unknown,
+    unknown: &'a UnknownFields,
 }
 
-impl Loose {
+impl<'a> Loose<'a> {
     fn mismatch(&self, expected: &dyn de::Expected) -> DecodeError {
         let found = match &self.value {
             Value::Null => "null".to_owned(),
@@ -117,25 +156,25 @@ impl Loose {
     }
 
     /// Returns the fields of a struct in the spelling of the struct. Kept separate from `deserialize_struct`, which is
-    /// compiled forevery struct.
-    fn fields(self, name: &'static str, fields: &'static [&'static str]) -> Result<Entries, DecodeError> {
+    /// compiled for every struct.
+    fn fields(self, structure: &'static str, fields: &'static [&'static str]) -> Result<Entries<'a>, DecodeError> {
         let unknown = self.unknown;
         let mut map = match self.value {
             Value::Object(map) => map,
             _ => Map::new(),
         };
         check_tenancy(&map).map_err(DecodeError::new)?;
-        newer_fields::express(name, &mut map).map_err(DecodeError::new)?;
+        newer_fields::express(structure, &mut map).map_err(DecodeError::new)?;
         let mut known = Vec::with_capacity(map.len());
         for (name, value) in map {
             let Some(field) = fields.iter().find(|field| is_same_field(field, &name)) else {
-                match unknown {
-                    Unknown::Ignore => continue,
-                    Unknown::Refuse => {
-                        let name: String = name.chars().take(64).collect();
-                        return Err(DecodeError::new(format!("json: unknown field {name:?}")));
-                    }
+                let name: String = name.chars().take(64).collect();
+                match unknown.handling {
+                    Unknown::Refuse => return Err(DecodeError::new(format!("json: unknown field {name:?}"))),
+                    Unknown::Ignore if unused_fields::contains(structure, &name) => {}
+                    Unknown::Ignore => unknown.paths.borrow_mut().push(name),
                 }
+                continue;
             };
             // The last spelling of a field wins, as with any repeated key.
             if let Some(place) = known.iter().position(|(seen, ..): &(Cow<'_, str>, String, Value)| seen == field) {
@@ -149,7 +188,7 @@ impl Loose {
     }
 }
 
-impl<'de> de::Deserializer<'de> for Loose {
+impl<'de> de::Deserializer<'de> for Loose<'_> {
     type Error = DecodeError;
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DecodeError> {
@@ -245,36 +284,38 @@ impl<'de> de::Deserializer<'de> for Loose {
     }
 }
 
-struct Items {
+struct Items<'a> {
     items: std::iter::Enumerate<std::vec::IntoIter<Value>>,
-    unknown: Unknown,
+    unknown: &'a UnknownFields,
 }
 
-impl<'de> SeqAccess<'de> for Items {
+impl<'de> SeqAccess<'de> for Items<'_> {
     type Error = DecodeError;
 
     fn next_element_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<Option<T::Value>, DecodeError> {
         let Some((place, value)) = self.items.next() else { return Ok(None) };
-        let element = Loose { value, unknown: self.unknown };
-        seed.deserialize(element).map(Some).map_err(|error| error.below(&place.to_string()))
+        let earlier = self.unknown.count();
+        let element = seed.deserialize(Loose { value, unknown: self.unknown });
+        self.unknown.add_parent(earlier, &place);
+        element.map(Some).map_err(|error| error.below(&place.to_string()))
     }
 }
 
 /// Entries as (name to match, name as written, value).
-struct Entries {
+struct Entries<'a> {
     entries: std::vec::IntoIter<(Cow<'static, str>, String, Value)>,
     current: Option<(String, Value)>,
-    unknown: Unknown,
+    unknown: &'a UnknownFields,
 }
 
-impl Entries {
-    fn new(map: Map<String, Value>, unknown: Unknown) -> Entries {
+impl<'a> Entries<'a> {
+    fn new(map: Map<String, Value>, unknown: &'a UnknownFields) -> Entries<'a> {
         let entries: Vec<_> = map.into_iter().map(|(name, value)| (name.clone().into(), name, value)).collect();
         Entries { entries: entries.into_iter(), current: None, unknown }
     }
 }
 
-impl<'de> MapAccess<'de> for Entries {
+impl<'de> MapAccess<'de> for Entries<'_> {
     type Error = DecodeError;
 
     fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, DecodeError> {
@@ -285,7 +326,10 @@ impl<'de> MapAccess<'de> for Entries {
 
     fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, DecodeError> {
         let (written, value) = self.current.take().ok_or_else(|| DecodeError::new("a value without its key"))?;
-        seed.deserialize(Loose { value, unknown: self.unknown }).map_err(|error| error.below(&written))
+        let earlier = self.unknown.count();
+        let field = seed.deserialize(Loose { value, unknown: self.unknown });
+        self.unknown.add_parent(earlier, &written);
+        field.map_err(|error| error.below(&written))
     }
 }
 

@@ -35,4 +35,5 @@ pub mod sidecar;
 pub mod traffic;
 #[cfg(feature = "server")]
 pub mod txn;
+mod unused_fields;
 pub mod valid;

@@ -10,6 +10,16 @@ use super::valid::only_default;
 const TENANCY: [&str; 5] =
     ["Namespace", "Partition", "SourcePartition", "DestinationPartition", "DestinationNamespace"];
 
+/// The request types that can name the row of a peer, which must not be mistaken for the local row of that name.
+const OF_PEERS: [&str; 6] = [
+    "CatalogCheckRequest",
+    "CatalogServiceRequest",
+    "DeregisterRequest",
+    "RegisterRequest",
+    "ServiceRequest",
+    "TxnNode",
+];
+
 /// Returns whether two spellings name the same field.
 pub(crate) fn is_same_field(one: &str, other: &str) -> bool {
     fn letters(name: &str) -> impl Iterator<Item = u8> {
@@ -43,6 +53,12 @@ pub(crate) fn check_tenancy(fields: &Map<String, Value>) -> Result<(), String> {
 /// # Errors
 /// Names the field and what is accepted.
 pub(super) fn express(structure: &str, fields: &mut Map<String, Value>) -> Result<(), String> {
+    if OF_PEERS.contains(&structure) {
+        let peer = take(fields, "PeerName").unwrap_or_default();
+        if !matches!(peer.as_str(), None | Some("" | "local")) {
+            return Err("Invalid PeerName: cluster peering is not supported".to_owned());
+        }
+    }
     if let Some(meta) =
         [("RegisterRequest", "NodeMeta"), ("TxnNode", "Meta")].iter().find(|(name, _)| *name == structure)
     {
@@ -58,10 +74,6 @@ pub(super) fn express(structure: &str, fields: &mut Map<String, Value>) -> Resul
     }
     if !is_service {
         return Ok(());
-    }
-    let peer = take(fields, "PeerName").unwrap_or_default();
-    if !matches!(peer.as_str(), None | Some("" | "local")) {
-        return Err("Invalid PeerName: cluster peering is not supported".to_owned());
     }
     if let Some(Value::Array(ports)) = take(fields, "Ports") {
         one_port(fields, ports)?;

@@ -69,6 +69,11 @@ impl<'a> Params<'a> {
         self.get(name).is_some()
     }
 
+    /// The names of all parameters.
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        self.0.iter().map(|(name, _)| name.as_ref())
+    }
+
     /// All values of a repeatable parameter.
     pub fn all<'s>(&'s self, name: &'s str) -> impl Iterator<Item = &'s str> + 's {
         self.0.iter().filter(move |(given, _)| given == name).map(|(_, value)| value.as_ref())

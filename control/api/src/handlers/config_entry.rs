@@ -49,7 +49,6 @@ pub(crate) const ROUTES: &[Route] = &[
 ];
 
 async fn put(call: &mut Call<'_>) -> Result<Response, Failure> {
-    call.check_datacenter(call.params.get("dc").unwrap_or(""))?;
     let cas = call.params.get("cas").map(|text| index("cas", text)).transpose()?;
     let body = call.body(BODY_MAX).await?;
     let entry = ConfigEntry::parse(&body).map_err(|error| match error {
@@ -116,7 +115,6 @@ async fn one(call: &Call<'_>, options: &ReadOptions, kind: EntryKind, name: &str
 
 async fn delete(call: &Call<'_>) -> Result<Response, Failure> {
     let (kind, name) = kind_and_name(call);
-    call.check_datacenter(call.params.get("dc").unwrap_or(""))?;
     if kind.is_empty() || name.is_empty() {
         return Err(Failure::NotFound("Must provide both a kind and name to delete".to_owned()));
     }

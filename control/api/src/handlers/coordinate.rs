@@ -6,7 +6,6 @@ use callboard_cluster::acl::{Access, Denial};
 use callboard_cluster::identity::CONSUL_SERVICE;
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::coordinate::{AREA_WAN, CoordinateShown, CoordinateUpdate, DatacenterMap};
-use callboard_proto::api::decode::{Unknown, from_slice};
 use callboard_proto::api::query::ReadOptions;
 use callboard_proto::api::valid;
 use callboard_proto::filter::Filter;
@@ -31,6 +30,7 @@ pub(crate) const ROUTES: &[Route] = &[
         operations: &[get("List the servers of each datacenter with their coordinates", |call| {
             ready(datacenters(call))
         })
+        .local()
         .returns(schema_of::<Vec<DatacenterMap>>())],
     },
     Route {
@@ -153,9 +153,8 @@ async fn node(call: &Call<'_>) -> Result<Response, Failure> {
 }
 
 async fn update(call: &mut Call<'_>) -> Result<Response, Failure> {
-    call.check_datacenter(call.params.get("dc").unwrap_or(""))?;
     let body = call.body(BODY_MAX).await?;
-    let CoordinateUpdate { node, segment, coord: coordinate, datacenter } = from_slice(&body, Unknown::Ignore)?;
+    let CoordinateUpdate { node, segment, coord: coordinate, datacenter } = call.decode(&body)?;
     call.check_datacenter(&datacenter)?;
     let node = node_name(node.as_str())?;
     let segment = valid::text("Segment", &segment, SEGMENT_MAX)?;

@@ -187,11 +187,13 @@ async fn write(call: &Call<'_>, command: DecisionCommand) -> Result<Response, Fa
 
 /// The node and the instance of a request; the instance is none if the request is about the node.
 fn subject(call: &Call<'_>) -> Result<(NodeName, InstanceId), Failure> {
-    call.check_datacenter(call.params.get("dc").unwrap_or(""))?;
     let node = node_name(call.argument("Missing node name")?)?;
     // An empty id is an error: a script with an unset variable must not take the whole node out of use.
     let instance = call.params.get("instance").map(InstanceId::parse).transpose();
     let instance = instance.map_err(|error| Failure::BadRequest(format!("Invalid instance: {error}")))?;
+    if instance.is_none() {
+        call.refuse_unknown("apply to the whole node")?;
+    }
     let node = call.api.cluster.registry().node(&node).map_or(node, |known| known.name.clone());
     Ok((node, instance.unwrap_or_else(InstanceId::none)))
 }

@@ -27,6 +27,7 @@ pub(crate) const ROUTES: &[Route] = &[
         path: "/v1/event/list",
         operations: &[get("List the latest events", |call| Box::pin(list(call)))
             .with(&[READ, NAMED])
+            .local()
             .returns(schema_of::<Vec<UserEvent>>())],
     },
 ];
@@ -34,7 +35,6 @@ pub(crate) const ROUTES: &[Route] = &[
 const INDEX: HeaderName = HeaderName::from_static(meta::INDEX);
 
 async fn fire(call: &mut Call<'_>) -> Result<Response, Failure> {
-    call.check_datacenter(call.params.get("dc").unwrap_or(""))?;
     let name = call.argument("Missing name")?.to_owned();
     call.permit(Resource::Event, &name, Level::Write)?;
     let payload = call.body(BODY_MAX).await?;
@@ -63,7 +63,6 @@ async fn fire(call: &mut Call<'_>) -> Result<Response, Failure> {
 /// Lists events. With an index, waits until the last event is another one.
 async fn list(call: &Call<'_>) -> Result<Response, Failure> {
     let options = ReadOptions::from_params(&call.params)?;
-    call.check_datacenter(options.datacenter.as_deref().unwrap_or(""))?;
     let mut changed = call.api.events.subscribe();
     let deadline = Instant::now() + call.api.limits.load().wait(options.wait, fastrand::u64(..));
     let mut over = false;

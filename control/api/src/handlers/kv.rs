@@ -213,7 +213,6 @@ fn exclusive(call: &Call<'_>, names: &[&str]) -> Result<(), Failure> {
 
 async fn put(call: &mut Call<'_>) -> Result<Response, Failure> {
     bounded(call)?;
-    call.check_datacenter(call.params.get("dc").unwrap_or(""))?;
     exclusive(call, &["cas", "acquire", "release"])?;
     let key: Text = call.argument("Missing key name")?.into();
     call.permit(Resource::Key, &key, Level::Write)?;
@@ -243,10 +242,12 @@ async fn put(call: &mut Call<'_>) -> Result<Response, Failure> {
 
 async fn delete(call: &Call<'_>) -> Result<Response, Failure> {
     bounded(call)?;
-    call.check_datacenter(call.params.get("dc").unwrap_or(""))?;
     exclusive(call, &["recurse", "cas"])?;
     let command = if call.params.has("recurse") {
         call.access()?.permit_all_under(Resource::Key, call.rest, Level::Write)?;
+        if call.rest.is_empty() {
+            call.refuse_unknown("delete every key")?;
+        }
         Command::KvDeletePrefix { prefix: call.rest.into() }
     } else {
         let key: Text = call.argument("Missing key name")?.into();

@@ -7,7 +7,6 @@ use callboard_cluster::acl::{Access, Secret};
 use callboard_node::catalog::service_entry;
 use callboard_proto::Index;
 use callboard_proto::acl::{Level, Resource};
-use callboard_proto::api::decode::{Unknown, from_slice};
 use callboard_proto::api::prepared::{QueryCreated, QueryExplained, QueryResult, QueryShown, ReadMeta};
 use callboard_proto::api::query::ReadOptions;
 use callboard_proto::prepared::{DEFINITION_MAX, QueryDefinition, uuid_form};
@@ -66,9 +65,8 @@ const NOT_FOUND: &str = "Query not found";
 
 /// Parses the definition in the body.
 async fn definition(call: &mut Call<'_>) -> Result<QueryDefinition, Failure> {
-    call.check_datacenter(call.params.get("dc").unwrap_or(""))?;
     let body = call.body(DEFINITION_MAX).await?;
-    let mut definition: QueryDefinition = from_slice(&body, Unknown::Ignore)?;
+    let mut definition: QueryDefinition = call.decode(&body)?;
     definition.session = definition.session.to_ascii_lowercase();
     Ok(definition)
 }
@@ -121,7 +119,6 @@ async fn update(call: &mut Call<'_>) -> Result<Response, Failure> {
 }
 
 async fn remove(call: &Call<'_>) -> Result<Response, Failure> {
-    call.check_datacenter(call.params.get("dc").unwrap_or(""))?;
     let id = writable_id(call)?;
     call.api.cluster.propose(Command::Query(QueryCommand::Delete(id.into()))).await?;
     Ok(reply::empty())

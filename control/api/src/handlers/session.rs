@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use callboard_cluster::acl::Access;
 use callboard_proto::acl::{Level, Resource};
-use callboard_proto::api::decode::{Unknown, from_slice};
 use callboard_proto::api::query::ReadOptions;
 use callboard_proto::api::session::{Session, SessionCreated, SessionRequest};
 use callboard_proto::session::SessionRow;
@@ -79,11 +78,10 @@ struct SessionShown {
 }
 
 async fn create(call: &mut Call<'_>) -> Result<Response, Failure> {
-    call.check_datacenter(call.params.get("dc").unwrap_or(""))?;
     let body = call.body(BODY_MAX).await?;
     let request: SessionRequest = match body.is_empty() {
         true => SessionRequest::default(),
-        false => from_slice(&body, Unknown::Ignore)?,
+        false => call.decode(&body)?,
     };
     call.check_datacenter(&request.datacenter)?;
     let id = uuid::Uuid::new_v4().to_string();
@@ -95,7 +93,6 @@ async fn create(call: &mut Call<'_>) -> Result<Response, Failure> {
 }
 
 async fn destroy(call: &Call<'_>) -> Result<Response, Failure> {
-    call.check_datacenter(call.params.get("dc").unwrap_or(""))?;
     let id = session_id(call)?;
     permit(call, &id)?;
     call.api.cluster.propose(Command::SessionDestroy { id }).await?;
@@ -103,7 +100,6 @@ async fn destroy(call: &Call<'_>) -> Result<Response, Failure> {
 }
 
 async fn renew(call: &Call<'_>) -> Result<Response, Failure> {
-    call.check_datacenter(call.params.get("dc").unwrap_or(""))?;
     let id = session_id(call)?;
     permit(call, &id)?;
     match call.api.sessions.renew(&id).await? {

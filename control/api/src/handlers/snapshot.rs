@@ -53,7 +53,6 @@ async fn save(call: &Call<'_>) -> Result<Response, Failure> {
 }
 
 async fn restore(call: &mut Call<'_>) -> Result<Response, Failure> {
-    call.check_datacenter(call.params.get("dc").unwrap_or(""))?;
     call.permit(Resource::Acl, "", Level::Write)?;
     let archive = call.body(ARCHIVE_MAX).await?;
     let bytes = archive.len();

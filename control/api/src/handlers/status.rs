@@ -43,12 +43,10 @@ fn console(call: &Call<'_>) -> Result<Response, Failure> {
 }
 
 fn leader(call: &Call<'_>) -> Result<Response, Failure> {
-    call.check_datacenter(call.params.get("dc").unwrap_or(""))?;
     Ok(reply::json(&call.api.cluster.leader_address(), call.pretty()))
 }
 
 fn peers(call: &Call<'_>) -> Result<Response, Failure> {
-    call.check_datacenter(call.params.get("dc").unwrap_or(""))?;
     Ok(reply::json(&call.api.cluster.voter_addresses(), call.pretty()))
 }
 

@@ -4,7 +4,6 @@ use std::time::{Duration, Instant};
 
 use callboard_node::traffic::{Selection, TrafficReport, report, validate};
 use callboard_proto::acl::{Level, Resource};
-use callboard_proto::api::decode::{Unknown, from_slice};
 use callboard_proto::api::traffic::{INTERVAL_MS, TrafficReceipt, TrafficSummary};
 use callboard_proto::{CheckStatus, InstanceId, NodeName};
 use callboard_registry::Registry;
@@ -64,7 +63,6 @@ fn is_critical(registry: &Registry, node: &str, id: &str) -> bool {
 }
 
 async fn write(call: &mut Call<'_>) -> Result<Response, Failure> {
-    call.check_datacenter(call.params.filled("dc").unwrap_or(""))?;
     if !call.api.cluster.is_leader() {
         return match ask_leader(call, Method::PUT).await {
             // After a server error, the SDK would move its watches away from a node that serves them well.
@@ -76,7 +74,8 @@ async fn write(call: &mut Call<'_>) -> Result<Response, Failure> {
             answer => answer,
         };
     }
-    let summary: TrafficSummary = from_slice(&call.body(BODY_MAX).await?, Unknown::Ignore)?;
+    let body = call.body(BODY_MAX).await?;
+    let summary: TrafficSummary = call.decode(&body)?;
     validate(&summary).map_err(Failure::BadRequest)?;
     call.permit(Resource::Service, &summary.caller, Level::Write)?;
     let receipt = call.api.traffic.lock().put(summary, Instant::now());

@@ -7,7 +7,6 @@ use callboard_cluster::View;
 use callboard_cluster::acl::Access;
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::catalog::{NodeService, NodeShown, RegisterRequest};
-use callboard_proto::api::decode::{Unknown, from_slice};
 use callboard_proto::api::health::HealthCheck;
 use callboard_proto::api::kv::KvShown;
 use callboard_proto::api::meta;
@@ -22,7 +21,7 @@ use callboard_proto::{CheckId, Index, InstanceId, NodeName};
 use callboard_registry::{KvCondition, KvVerb, RowVerb, TxnFault, TxnOp, TxnOutcome, TxnRow};
 use http::{HeaderName, HeaderValue, StatusCode};
 
-use super::catalog::write::{new_check, registration, service_request};
+use super::catalog::write::{new_check, note_nested, registration, service_request};
 use crate::authorize_write::write_instance;
 use crate::reply::{self, Failure, Response};
 use crate::request::Call;
@@ -47,8 +46,12 @@ async fn txn(call: &mut Call<'_>) -> Result<Response, Failure> {
         )),
         failure => failure,
     })?;
-    let requests: Vec<TxnOpRequest> = from_slice(&body, Unknown::Ignore)
-        .map_err(|error| Failure::BadRequest(format!("Failed to parse body: {}", error.detail())))?;
+    let requests: Vec<TxnOpRequest> =
+        call.decode(&body).map_err(|error| Failure::BadRequest(format!("Failed to parse body: {}", error.detail())))?;
+    let services = requests.iter().filter_map(|op| Some(&op.service.as_ref()?.service));
+    note_nested(call, services, requests.iter().filter_map(|op| Some(&op.check.as_ref()?.check)));
+    // A misspelt Key would delete every key, and a misspelt condition would not be checked.
+    call.refuse_unknown_fields("Failed to parse body")?;
     if requests.len() > OPS_MAX {
         let text = format!("Transaction contains too many operations ({} > {OPS_MAX})", requests.len());
         return Err(Failure::TooLarge(text));

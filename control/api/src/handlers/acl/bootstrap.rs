@@ -29,6 +29,7 @@ pub(crate) const ROUTES: &[Route] = &[
         operations: &[put("Replace a token that this node uses", |call| Box::pin(agent_token(call)))
             .of("use")
             .accepts(schema_of::<AgentTokenRequest>())
+            .local()
             .returns(Body::Empty)],
     },
 ];
@@ -105,7 +106,7 @@ async fn agent_token(call: &mut Call<'_>) -> Result<Response, Failure> {
     let token_use = TokenUse::from_name(call.rest);
     let token_use = token_use.ok_or_else(|| Failure::NotFound(format!("Token {:?} is unknown", clip(call.rest))))?;
     let body = call.body(BODY_MAX).await?;
-    let request: AgentTokenRequest = from_slice(&body, Unknown::Ignore)?;
+    let request: AgentTokenRequest = call.decode(&body)?;
     call.api.acl.set_token(token_use, &request.token).map_err(|error| {
         warn!(error = &error as &dyn std::error::Error, "could not store an agent token");
         Failure::Refused(

@@ -32,7 +32,6 @@ impl Call<'_> {
     /// Rejects the request if access control is off or the caller lacks the permission `acl`.
     pub(crate) fn acl_permit(&self, level: Level) -> Result<(), Failure> {
         self.acl_enabled()?;
-        self.check_datacenter(self.params.get("dc").unwrap_or(""))?;
         self.permit(Resource::Acl, "", level)
     }
 

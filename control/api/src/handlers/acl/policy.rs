@@ -8,7 +8,6 @@ use callboard_proto::acl::rows::PolicyRow;
 use callboard_proto::acl::templates::Template;
 use callboard_proto::acl::{Level, RuleSet};
 use callboard_proto::api::acl::{Policy, PolicyRequest, TemplateShown, TemplateVariables};
-use callboard_proto::api::decode::{Unknown, from_slice};
 use callboard_proto::filter::shapes::Policies;
 use callboard_proto::text::Text;
 use callboard_registry::{AclCommand, AclTopic, Command, Registry, Write};
@@ -195,7 +194,7 @@ async fn preview(call: &mut Call<'_>) -> Result<Response, Failure> {
     let body = call.body(BODY_MAX).await?;
     let variables: TemplateVariables = match body.is_empty() {
         true => TemplateVariables::default(),
-        false => from_slice(&body, Unknown::Ignore)?,
+        false => call.decode(&body)?,
     };
     let name = template_name(template, Some(&variables))?;
     let description = format!("synthetic policy generated from templated policy: {}", template.as_str());

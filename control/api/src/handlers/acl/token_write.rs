@@ -6,7 +6,6 @@ use callboard_cluster::acl::{Secret, now, seed};
 use callboard_proto::acl::Level;
 use callboard_proto::acl::rows::{ANONYMOUS, SecretHash, TokenRow};
 use callboard_proto::api::acl::{Given, HIDDEN, Link, TokenRequest, parse_timestamp};
-use callboard_proto::api::decode::{Unknown, from_slice};
 use callboard_proto::text::Text;
 use callboard_registry::{AclCommand, Command, Registry, Write};
 use serde::Deserialize;
@@ -169,7 +168,8 @@ struct CopyRequest {
 async fn copy(call: &mut Call<'_>, accessor: &str) -> Result<Response, Failure> {
     let request = match call.body(BODY_MAX).await? {
         body if body.is_empty() => CopyRequest::default(),
-        body => from_slice(&body, Unknown::Ignore)
+        body => call
+            .decode(&body)
             .map_err(|error| Failure::BadRequest(format!("Token decoding failed: {}", error.detail())))?,
     };
     let registry = call.api.cluster.registry();

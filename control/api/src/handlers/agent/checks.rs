@@ -29,6 +29,7 @@ pub(crate) const ROUTES: &[Route] = &[
         path: "/v1/agent/checks",
         operations: &[get("List the checks on a node", |call| ready(checks(call)))
             .with(&[SCOPE, FILTER])
+            .local()
             .returns(schema_of::<BTreeMap<Text, HealthCheck>>())],
     },
     Route {
@@ -36,6 +37,7 @@ pub(crate) const ROUTES: &[Route] = &[
         operations: &[put("Register a check on a node", |call| Box::pin(register(call)))
             .with(&[SCOPE])
             .accepts(schema_of::<CheckRequest>())
+            .local()
             .returns(Body::Empty)],
     },
     Route {
@@ -44,6 +46,7 @@ pub(crate) const ROUTES: &[Route] = &[
             .of("id")
             .with(&[SCOPE])
             .accepts(Body::Empty)
+            .local()
             .returns(Body::Empty)],
     },
     Route {
@@ -54,6 +57,7 @@ pub(crate) const ROUTES: &[Route] = &[
         .of("id")
         .with(&[SCOPE, NOTE, PRESENCE])
         .accepts(Body::Empty)
+        .local()
         .returns(Body::Empty)],
     },
     Route {
@@ -64,6 +68,7 @@ pub(crate) const ROUTES: &[Route] = &[
         .of("id")
         .with(&[SCOPE, NOTE, PRESENCE])
         .accepts(Body::Empty)
+        .local()
         .returns(Body::Empty)],
     },
     Route {
@@ -74,6 +79,7 @@ pub(crate) const ROUTES: &[Route] = &[
         .of("id")
         .with(&[SCOPE, NOTE, PRESENCE])
         .accepts(Body::Empty)
+        .local()
         .returns(Body::Empty)],
     },
     Route {
@@ -82,6 +88,7 @@ pub(crate) const ROUTES: &[Route] = &[
             .of("id")
             .with(&[SCOPE, PRESENCE])
             .accepts(schema_of::<CheckUpdate>())
+            .local()
             .returns(Body::Empty)],
     },
 ];

@@ -38,6 +38,7 @@ pub(crate) const ROUTES: &[Route] = &[
         path: "/v1/agent/connect/authorize",
         operations: &[route::post("Check whether a client may connect to a service", |call| Box::pin(authorize(call)))
             .accepts(schema_of::<AuthorizeRequest>())
+            .local()
             .returns(schema_of::<AuthorizeAnswer>())],
     },
 ];

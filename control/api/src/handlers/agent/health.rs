@@ -23,6 +23,7 @@ pub(crate) const ROUTES: &[Route] = &[
         operations: &[get("Show the health of an instance", |call| ready(health_by_id(call)))
             .of("id")
             .with(&[SCOPE, FORMAT])
+            .local()
             .returns(schema_of::<AgentServiceHealth>())],
     },
     Route {
@@ -30,6 +31,7 @@ pub(crate) const ROUTES: &[Route] = &[
         operations: &[get("Show the health of a service's instances on a node", |call| ready(health_by_name(call)))
             .of("name")
             .with(&[SCOPE, FORMAT])
+            .local()
             .returns(schema_of::<Vec<AgentServiceHealth>>())],
     },
 ];

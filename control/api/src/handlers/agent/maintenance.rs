@@ -26,6 +26,7 @@ pub(crate) const ROUTES: &[Route] = &[
         .of("id")
         .with(&[SCOPE, MAINTENANCE])
         .accepts(Body::Empty)
+        .local()
         .returns(Body::Empty)],
     },
     Route {
@@ -33,6 +34,7 @@ pub(crate) const ROUTES: &[Route] = &[
         operations: &[put("Enable or disable maintenance mode of a node", |call| Box::pin(node_maintenance(call)))
             .with(&[SCOPE, MAINTENANCE])
             .accepts(Body::Empty)
+            .local()
             .returns(Body::Empty)],
     },
 ];

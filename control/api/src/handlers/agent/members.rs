@@ -22,6 +22,7 @@ pub(crate) const ROUTES: &[Route] = &[
         path: "/v1/agent/members",
         operations: &[get("List the members of the cluster", |call| ready(members(call)))
             .with(&[MEMBERS, FILTER])
+            .local()
             .returns(schema_of::<Vec<BTreeMap<String, Value>>>())],
     },
     Route {
@@ -29,12 +30,14 @@ pub(crate) const ROUTES: &[Route] = &[
         operations: &[put("Join the cluster of another node", |call| Box::pin(join(call)))
             .of("address")
             .accepts(Body::Empty)
+            .local()
             .returns(Body::Empty)],
     },
     Route {
         path: "/v1/agent/leave",
         operations: &[put("Leave the cluster and stop this node", |call| Box::pin(leave(call)))
             .accepts(Body::Empty)
+            .local()
             .returns(Body::Empty)],
     },
     Route {
@@ -42,6 +45,7 @@ pub(crate) const ROUTES: &[Route] = &[
         operations: &[put("Remove a failed member from the cluster", |call| Box::pin(force_leave(call)))
             .of("node")
             .accepts(Body::Empty)
+            .local()
             .returns(Body::Empty)],
     },
 ];

@@ -22,6 +22,7 @@ use crate::route_schema::{Body, Parameter, Value, parameter};
 pub(crate) const ROUTES: &[Route] = &[Route {
     path: "/v1/agent/presence",
     operations: &[get("Hold a presence, whose end makes TTL checks critical", |call| ready(open(call)))
+        .local()
         .returns(Body::Media(MEDIA_TYPE))
         .extension()],
 }];

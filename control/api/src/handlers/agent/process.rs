@@ -59,34 +59,41 @@ const NUMBERS: &[Member] = &[
 pub(crate) const ROUTES: &[Route] = &[
     Route {
         path: "/v1/agent/version",
-        operations: &[
-            get("Show the supported Consul API version", |call| ready(version(call))).returns(Body::Object(VERSIONS))
-        ],
+        operations: &[get("Show the supported Consul API version", |call| ready(version(call)))
+            .local()
+            .returns(Body::Object(VERSIONS))],
     },
     Route {
         path: "/v1/agent/host",
         operations: &[get("Show memory, CPUs, disk and system of the host", |call| Box::pin(host(call)))
+            .local()
             .returns(Body::Object(HOST))],
     },
     Route {
         path: "/v1/agent/metrics",
         operations: &[get("Show this node's metrics in Consul's format", |call| ready(metrics(call)))
             .with(&[PROMETHEUS])
+            .local()
             .returns(Body::Several(&[Body::Object(NUMBERS), Body::Text]))],
     },
     Route {
         path: "/v1/agent/metrics/stream",
         operations: &[get("Stream this node's metrics, one JSON line per second", |call| ready(metrics_stream(call)))
+            .local()
             .returns(Body::Text)],
     },
     Route {
         path: "/v1/agent/monitor",
-        operations: &[get("Stream the log of this node", |call| ready(monitor(call))).with(&[LOG]).returns(Body::Text)],
+        operations: &[get("Stream the log of this node", |call| ready(monitor(call)))
+            .with(&[LOG])
+            .local()
+            .returns(Body::Text)],
     },
     Route {
         path: "/v1/agent/reload",
         operations: &[put("Reload the configuration files", |call| Box::pin(reload(call)))
             .accepts(Body::Empty)
+            .local()
             .returns(Body::Empty)],
     },
 ];

@@ -24,6 +24,7 @@ pub(crate) const ROUTES: &[Route] = &[Route {
     operations: &[get("Show the settings, statistics and cluster membership of this node", |call| {
         ready(agent_self(call))
     })
+    .local()
     .returns(schema_of::<BTreeMap<String, BTreeMap<String, serde_json::Value>>>())],
 }];
 

@@ -33,6 +33,7 @@ pub(crate) const ROUTES: &[Route] = &[
         path: "/v1/agent/services",
         operations: &[get("List the instances on a node", |call| ready(services(call)))
             .with(&[SCOPE, FILTER])
+            .local()
             .returns(schema_of::<BTreeMap<Text, AgentService>>())],
     },
     Route {
@@ -40,6 +41,7 @@ pub(crate) const ROUTES: &[Route] = &[
         operations: &[get("Read an instance; ?hash= waits for a change", |call| Box::pin(service(call)))
             .of("id")
             .with(&[SCOPE, HASH])
+            .local()
             .returns(schema_of::<AgentService>())],
     },
     Route {
@@ -47,6 +49,7 @@ pub(crate) const ROUTES: &[Route] = &[
         operations: &[put("Register an instance on a node", |call| Box::pin(register(call)))
             .with(&[SCOPE, REPLACE])
             .accepts(schema_of::<ServiceRequest>())
+            .local()
             .returns(Body::Empty)],
     },
     Route {
@@ -55,6 +58,7 @@ pub(crate) const ROUTES: &[Route] = &[
             .of("id")
             .with(&[SCOPE])
             .accepts(Body::Empty)
+            .local()
             .returns(Body::Empty)],
     },
 ];

@@ -28,7 +28,9 @@ use crate::row_filter::{
 pub(crate) const ROUTES: &[Route] = &[
     Route {
         path: "/v1/catalog/datacenters",
-        operations: &[get("List datacenters", |call| ready(datacenters(call))).returns(schema_of::<Vec<Text>>())],
+        operations: &[get("List datacenters", |call| ready(datacenters(call)))
+            .local()
+            .returns(schema_of::<Vec<Text>>())],
     },
     Route {
         path: "/v1/catalog/nodes",

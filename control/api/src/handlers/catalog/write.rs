@@ -4,6 +4,7 @@ use callboard_proto::api::agent::ServiceRequest;
 use callboard_proto::api::catalog::{CatalogCheckRequest, CatalogServiceRequest, DeregisterRequest, RegisterRequest};
 use callboard_proto::api::check::{CheckRequest, NewCheck};
 use callboard_proto::api::decode::{Unknown, from_slice};
+use callboard_proto::api::proxy::ProxyRequest;
 use callboard_proto::api::valid::{InvalidRequest, text, validate_meta};
 use callboard_proto::check::CheckOwner;
 use callboard_proto::text::{Meta, Text};
@@ -36,9 +37,9 @@ fn refused(message: impl Into<String>) -> Failure {
 
 async fn register(call: &mut Call<'_>) -> Result<Response, Failure> {
     let body = call.body(BODY_MAX).await?;
-    let request: RegisterRequest = from_slice(&body, Unknown::Ignore)?;
+    let request: RegisterRequest = call.decode(&body)?;
+    note_nested(call, &request.service, request.checks.iter().chain(&request.check));
     call.check_datacenter(&request.datacenter)?;
-    call.check_datacenter(call.params.get("dc").unwrap_or(""))?;
     let mut registration = registration(request)?;
     // A node that does not exist is created all the same, which needs the permission to write it.
     let is_new = || call.api.cluster.registry().node(&registration.node.name).is_none();
@@ -48,6 +49,20 @@ async fn register(call: &mut Call<'_>) -> Result<Response, Failure> {
     call.permit_own_registration(&mut registration)?;
     call.api.cluster.propose(Command::Register(Box::new(registration))).await?;
     Ok(json(&true, call.pretty()))
+}
+
+/// Notes the unknown fields in the proxies of services and in the definitions of checks.
+pub(crate) fn note_nested<'a>(
+    call: &mut Call<'_>,
+    services: impl IntoIterator<Item = &'a CatalogServiceRequest>,
+    checks: impl IntoIterator<Item = &'a CatalogCheckRequest>,
+) {
+    for service in services {
+        call.note_unknown_in::<ProxyRequest>("Service.Proxy", service.proxy.as_ref());
+    }
+    for check in checks {
+        call.note_unknown_in::<CheckRequest>("Check.Definition", check.definition.as_ref());
+    }
 }
 
 pub(crate) fn registration(request: RegisterRequest) -> Result<Registration, Failure> {
@@ -196,9 +211,10 @@ fn definition(value: Option<serde_json::Value>) -> Result<Definition, Failure> {
 
 async fn deregister(call: &mut Call<'_>) -> Result<Response, Failure> {
     let body = call.body(BODY_MAX).await?;
-    let request: DeregisterRequest = from_slice(&body, Unknown::Ignore)?;
+    let request: DeregisterRequest = call.decode(&body)?;
+    // A misspelt ServiceID would remove the whole node.
+    call.refuse_unknown_fields("Request decode failed")?;
     call.check_datacenter(&request.datacenter)?;
-    call.check_datacenter(call.params.get("dc").unwrap_or(""))?;
     if request.node.is_empty() {
         return Err(refused("Must provide node"));
     }

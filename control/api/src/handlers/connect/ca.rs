@@ -100,7 +100,6 @@ async fn configuration(call: &mut Call<'_>) -> Result<Response, Failure> {
 }
 
 async fn configure(call: &mut Call<'_>) -> Result<Response, Failure> {
-    call.check_datacenter(call.params.get("dc").unwrap_or(""))?;
     call.permit(Resource::Operator, "", Level::Write)?;
     let body = call.body(BODY_MAX).await?;
     call.api.authority.configure(&body).await?;

@@ -72,7 +72,6 @@ fn is_named(source: &SourceIntention, name: &str) -> bool {
 }
 
 pub(crate) async fn put_exact(call: &mut Call<'_>) -> Result<Response, Failure> {
-    call.check_datacenter(call.params.get("dc").unwrap_or(""))?;
     let (source, destination) = ends(call)?;
     call.permit(Resource::Intention, &destination, Level::Write)?;
     let body = body(call).await?;
@@ -101,7 +100,6 @@ pub(crate) async fn put_exact(call: &mut Call<'_>) -> Result<Response, Failure> 
 }
 
 pub(crate) async fn delete_exact(call: &mut Call<'_>) -> Result<Response, Failure> {
-    call.check_datacenter(call.params.get("dc").unwrap_or(""))?;
     let (source, destination) = ends(call)?;
     call.permit(Resource::Intention, &destination, Level::Write)?;
     edit(call, &destination, &|sources| {
@@ -125,7 +123,6 @@ fn with_id(body: &IntentionBody, source: &str, id: &str, created: &str) -> Resul
 }
 
 pub(crate) async fn create(call: &mut Call<'_>) -> Result<Response, Failure> {
-    call.check_datacenter(call.params.get("dc").unwrap_or(""))?;
     let body = body(call).await?;
     for (field, name) in [("SourceName", &body.source_name), ("DestinationName", &body.destination_name)] {
         if name.is_empty() {
@@ -163,7 +160,6 @@ async fn holder(call: &Call<'_>, id: &str) -> Result<Option<(String, SourceInten
 }
 
 pub(crate) async fn put_by_id(call: &mut Call<'_>) -> Result<Response, Failure> {
-    call.check_datacenter(call.params.get("dc").unwrap_or(""))?;
     let id = call.argument("Missing intention ID")?.to_owned();
     let body = body(call).await?;
     let missing = || Failure::NotFound(format!("Intention not found: {id}"));
@@ -186,7 +182,6 @@ pub(crate) async fn put_by_id(call: &mut Call<'_>) -> Result<Response, Failure> 
 }
 
 pub(crate) async fn delete_by_id(call: &mut Call<'_>) -> Result<Response, Failure> {
-    call.check_datacenter(call.params.get("dc").unwrap_or(""))?;
     let id = call.argument("Missing intention ID")?.to_owned();
     if let Some((destination, _)) = holder(call, &id).await? {
         call.permit(Resource::Intention, &destination, Level::Write)?;

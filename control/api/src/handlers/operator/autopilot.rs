@@ -3,7 +3,6 @@
 use callboard_cluster::identity::VERSION;
 use callboard_proto::Index;
 use callboard_proto::acl::{Level, Resource};
-use callboard_proto::api::decode::{Unknown, from_slice};
 use callboard_proto::api::operator::{AutopilotConfig, AutopilotHealth, AutopilotState, ServerHealth, ServerState};
 use callboard_proto::duration::GoDuration;
 use callboard_proto::text::Text;
@@ -85,11 +84,10 @@ async fn configuration(call: &Call<'_>) -> Result<Response, Failure> {
 }
 
 async fn configure(call: &mut Call<'_>) -> Result<Response, Failure> {
-    call.check_datacenter(call.params.get("dc").unwrap_or(""))?;
     call.permit(Resource::Operator, "", Level::Write)?;
     let cas: Option<Index> = call.params.get("cas").map(|text| index("cas", text)).transpose()?;
     let body = call.body(BODY_MAX).await?;
-    let settings = settings(from_slice(&body, Unknown::Ignore)?)?;
+    let settings = settings(call.decode(&body)?)?;
     let command = AutopilotCommand::Set { settings, cas };
     let outcome = call.api.cluster.propose(Command::Autopilot(command)).await?;
     Ok(json(&(outcome == Outcome::ConditionMet(true)), call.pretty()))

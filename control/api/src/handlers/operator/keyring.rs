@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use callboard_cluster::{KeyOperation, KeyReport};
 use callboard_proto::acl::{Level, Resource};
-use callboard_proto::api::decode::{Unknown, from_slice};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -18,18 +17,22 @@ pub(crate) const ROUTES: &[Route] = &[Route {
     operations: &[
         get("List the gossip keys and how many members have each", |call| Box::pin(list_keys(call)))
             .with(&[KEYRING])
+            .local()
             .returns(schema_of::<Vec<BTreeMap<String, Value>>>()),
         post("Install a key", |call| Box::pin(change_key(call, KeyOperation::Install)))
             .with(&[KEYRING])
             .accepts(Body::Object(KEY))
+            .local()
             .returns(Body::Empty),
         put("Use an installed key for encryption", |call| Box::pin(change_key(call, KeyOperation::Use)))
             .with(&[KEYRING])
             .accepts(Body::Object(KEY))
+            .local()
             .returns(Body::Empty),
         delete("Remove a key", |call| Box::pin(change_key(call, KeyOperation::Remove)))
             .with(&[KEYRING])
             .accepts(Body::Object(KEY))
+            .local()
             .returns(Body::Empty),
     ],
 }];
@@ -78,7 +81,7 @@ async fn change_key(call: &mut Call<'_>, operation: KeyOperation) -> Result<Resp
     call.permit(Resource::Keyring, "", Level::Write)?;
     check_relay(call)?;
     let body = call.body(BODY_MAX).await?;
-    let request: KeyBody = from_slice(&body, Unknown::Ignore)?;
+    let request: KeyBody = call.decode(&body)?;
     let report = call.api.cluster.gossip().keys(operation, &request.key, false).await;
     if let Some((member, reason)) = report.failures.iter().next() {
         let (failed, members) = (report.failures.len(), report.members);

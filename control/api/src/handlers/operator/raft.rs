@@ -45,7 +45,6 @@ fn server(call: &Call<'_>, what: &str, fits: impl Fn(&str, &str) -> bool) -> Res
 
 async fn configuration(call: &Call<'_>) -> Result<Response, Failure> {
     call.permit(Resource::Operator, "", Level::Read)?;
-    call.check_datacenter(call.params.get("dc").unwrap_or(""))?;
     // Only the leader knows how much of the log each server has.
     let cluster = &call.api.cluster;
     let servers = match tokio::time::timeout(LEADER_RESPONSE_MAX, cluster.health()).await {
