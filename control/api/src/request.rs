@@ -125,7 +125,7 @@ impl Call<'_> {
         });
         self.propose(command).await?;
         if let Some((instance, checks)) = ids {
-            self.api.local.disown(instance.as_ref(), &checks).await?;
+            self.api.local.disown(instance.as_ref(), &checks).await;
         }
         Ok(Written::Registry)
     }

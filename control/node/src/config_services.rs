@@ -19,7 +19,7 @@ use callboard_proto::{CheckId, Instance, InstanceId};
 use callboard_registry::{Command, Missing, NodeUpdate, Prune, Registration};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use tracing::error;
+use tracing::{error, warn};
 
 use crate::check::Checks;
 use crate::local_state::{LocalState, WriteError, Writer, Written};
@@ -165,7 +165,9 @@ impl ConfigServices {
         let wanted = OwnedIds::of(&rows);
         // Saved before the write: after a crash in between, the ids are still known and can be deregistered.
         let all = owned.with(&wanted);
-        self.save_ids(&all)?;
+        if all != *owned {
+            self.save_ids(&all)?;
+        }
         *owned = all.clone();
         for row in &rows {
             // Writing it again would reset the status of its checks.
@@ -187,7 +189,12 @@ impl ConfigServices {
                 self.write(id, self.local.writer_of_definition(None), command, wait).await?;
             }
         }
-        self.save_ids(&wanted)?;
+        if wanted != all
+            && let Err(error) = self.save_ids(&wanted)
+        {
+            let error = &error as &dyn std::error::Error;
+            warn!(error, "could not store that definitions were removed; the next start deregisters them again");
+        }
         *owned = wanted;
         Ok(())
     }

@@ -157,7 +157,7 @@ mod tests {
     use callboard_proto::InstanceId;
 
     use super::super::entry::Writer;
-    use super::super::journal::Survives;
+    use super::super::journal::{Space, Survives};
     use super::super::record::Record;
     use super::*;
 
@@ -174,7 +174,7 @@ mod tests {
         let (files, _) = Files::open(folder.to_owned()).unwrap();
         files.set_complete().unwrap();
         for records in groups {
-            files.journal.append(records, Survives::PowerFailure).await.unwrap();
+            files.journal.append(records, Survives::PowerFailure, Space::Spare).await.unwrap();
         }
     }
 

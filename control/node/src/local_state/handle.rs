@@ -21,7 +21,7 @@ use futures_util::FutureExt as _;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, RwLock};
 use tokio::task::JoinError;
-use tracing::{debug, warn};
+use tracing::{debug, info, warn};
 
 use super::adopt::registered_on;
 use super::attempt::{Attempt, AttemptId};
@@ -29,7 +29,8 @@ use super::effect::{Effect, added, after};
 use super::entries::Entries;
 use super::entry::{Entry, Key, Registered, Writer, same_check, same_service};
 use super::files::Files;
-use super::journal::Survives;
+use super::full_disk::{Unstored, needs_space};
+use super::journal::{Space, Survives};
 use super::record::Record;
 
 /// How long a leader must have been silent before a client gets a response without it.
@@ -57,8 +58,8 @@ pub enum WriteError {
     /// The registry refuses it. Nothing was written.
     #[error(transparent)]
     Cluster(#[from] Error),
-    /// The data directory cannot be written. The registry may have the write.
-    #[error("local state was not stored: {0}")]
+    /// The data directory cannot be written. Nothing was registered.
+    #[error("local state was not stored, so nothing was registered: {0}")]
     Store(#[from] std::io::Error),
 }
 
@@ -84,6 +85,7 @@ pub(super) struct Shared {
     pub(super) entries: Mutex<Entries>,
     /// `None` keeps the state in memory, like the registry in `-dev` mode.
     files: Option<Files>,
+    unstored: Mutex<Unstored>,
     /// The lock for writing to the registry: shared by the writes of clients, exclusive for `sync`.
     pub(super) turn: Arc<RwLock<()>>,
     /// Writes whose clients got a response before they completed. They may still take effect.
@@ -129,7 +131,7 @@ impl LocalState {
                 // node.
                 incomplete = stored.used || registry.node(&node).is_some();
                 let adopted = entries.adopt(registered_on(&registry, &node));
-                files.journal.append(records(&entries, &adopted), Survives::PowerFailure).await?;
+                files.journal.append(records(&entries, &adopted), Survives::PowerFailure, Space::Reserve).await?;
                 if !incomplete {
                     files.set_complete()?;
                 }
@@ -141,6 +143,7 @@ impl LocalState {
             acl,
             entries: Mutex::new(entries),
             files,
+            unstored: Mutex::default(),
             turn: Arc::default(),
             unsettled: AtomicUsize::new(0),
             ahead: AtomicBool::new(true),
@@ -153,25 +156,22 @@ impl LocalState {
     }
 
     /// Adopts this node's rows from the leader's registry, if the local state lacks entries.
-    pub(super) async fn complete(&self, registry: &Registry) -> Result<(), WriteError> {
+    pub(super) async fn complete(&self, registry: &Registry) -> std::io::Result<()> {
         if !self.shared.incomplete.swap(false, Ordering::AcqRel) {
             return Ok(());
         }
         let found = registered_on(registry, &self.shared.identity.node_name);
         let adopted = self.shared.entries.lock().adopt(found);
-        self.store(adopted).await?;
-        self.shared.files.as_ref().map_or(Ok(()), Files::set_complete)?;
-        Ok(())
+        self.append(&adopted, &[], Space::Reserve).await?;
+        self.shared.files.as_ref().map_or(Ok(()), Files::set_complete)
     }
 
     /// Adopts from the leader's registry the results of writes that a kill interrupted.
-    pub(super) async fn take_over_interrupted(&self, registry: &Registry) -> Result<(), WriteError> {
+    pub(super) async fn take_over_interrupted(&self, registry: &Registry) {
         let (ids, attempts): (Vec<_>, Vec<_>) =
             std::mem::take(&mut *self.shared.interrupted.lock()).into_iter().unzip();
         let changed = self.shared.entries.lock().take_over(&attempts, registry);
-        self.store(changed).await?;
-        ids.into_iter().for_each(|id| self.end(id));
-        Ok(())
+        self.store(&changed, &ids, Space::Reserve).await;
     }
 
     /// The registry as it will be when everything on this node is written to it.
@@ -195,7 +195,7 @@ impl LocalState {
     /// Writes a registration, a deregistration or the status of a check on this node.
     ///
     /// # Errors
-    /// If the registry refuses it, or the data directory cannot be written.
+    /// If the registry refuses it, or it is a registration and the data directory cannot be written.
     pub async fn write(&self, writer: Writer, command: Command) -> Result<Written, WriteError> {
         let command = Arc::new(command);
         let write = {
@@ -228,14 +228,19 @@ impl LocalState {
         let Some(files) = &self.shared.files else { return Ok(None) };
         let Some(attempt) = Attempt::of(command, writer) else { return Ok(None) };
         let id = AttemptId::random();
-        files.journal.append(vec![Record::Begin(id, attempt)], Survives::Kill).await?;
-        Ok(Some(id))
+        let space = if needs_space(command) { Space::Spare } else { Space::Reserve };
+        match files.journal.append(vec![Record::Begin(id, attempt)], Survives::Kill, space).await {
+            Ok(()) => Ok(Some(id)),
+            Err(error) if space == Space::Spare => Err(error.into()),
+            // The write goes on. If the disk stays full, storing its result reports that.
+            Err(_) => Ok(None),
+        }
     }
 
     /// Records that a write has ended. If that is lost, the next start compares entries needlessly.
     fn end(&self, id: AttemptId) {
         if let Some(files) = &self.shared.files {
-            drop(files.journal.append(vec![Record::End(id)], Survives::Kill));
+            drop(files.journal.append(vec![Record::End(id)], Survives::Kill, Space::Reserve));
         }
     }
 
@@ -271,35 +276,37 @@ impl LocalState {
         };
         // The states are freed before the wait for the disk.
         drop((before, registry));
-        let ended = begun.take_if(|_| !changed.is_empty()).map(Record::End);
-        Some(self.store_with(&changed, ended).await.map(|()| Written::Registry).map_err(WriteError::from))
+        let ended = begun.take_if(|_| !changed.is_empty());
+        self.store(&changed, ended.as_slice(), Space::Reserve).await;
+        Some(Ok(Written::Registry))
     }
 
     /// Stores a write for `sync`, without waiting for a leader.
     ///
     /// # Errors
-    /// If it does not fit what this node knows, or the data directory cannot be written.
+    /// If it does not fit what this node knows, or it is a registration and the data directory cannot be written.
     pub async fn keep(&self, writer: Writer, command: Command) -> Result<Written, WriteError> {
+        if let Some(files) = self.shared.files.as_ref().filter(|_| needs_space(&command)) {
+            files.journal.append(Vec::new(), Survives::Kill, Space::Spare).await?;
+        }
         let before = self.view();
         let after = after(&before, &command).map_err(Error::Refused)?;
         let effect = Effect { before: &before, after: &after, written: None };
-        self.store(self.record(&command, &effect, &writer)).await?;
+        let space = if matches!(command, Command::UpdateCheck { .. }) { Space::Spare } else { Space::Reserve };
+        self.store(&self.record(&command, &effect, &writer), &[], space).await;
         self.shared.wake.notify_one();
         Ok(Written::Locally)
     }
 
     /// Forgets the entries of a registration: its application keeps them registered.
-    ///
-    /// # Errors
-    /// If the data directory cannot be written.
-    pub async fn disown(&self, instance: Option<&InstanceId>, checks: &[CheckId]) -> Result<(), WriteError> {
+    pub async fn disown(&self, instance: Option<&InstanceId>, checks: &[CheckId]) {
         let services = instance.cloned().map(Key::Service).into_iter();
         let keys: Vec<Key> = services.chain(checks.iter().cloned().map(Key::Check)).collect();
-        let known = {
+        let known: Vec<Key> = {
             let mut entries = self.shared.entries.lock();
             keys.into_iter().filter(|key| entries.remove(key)).collect()
         };
-        self.store(known).await
+        self.store(&known, &[], Space::Reserve).await;
     }
 
     /// Whether a check was registered with this agent.
@@ -418,19 +425,40 @@ impl LocalState {
         changed
     }
 
-    /// Writes the present state of entries to disk.
-    pub(super) async fn store(&self, keys: Vec<Key>) -> Result<(), WriteError> {
-        Ok(self.store_with(&keys, None).await?)
+    /// Writes the present state of entries to disk, with the end of the writes that caused it. The change is in effect
+    /// already, so after a failure it is left to [`Self::store_again`].
+    pub(super) async fn store(&self, keys: &[Key], ended: &[AttemptId], space: Space) {
+        let Err(error) = self.append(keys, ended, space).await else { return };
+        if self.shared.unstored.lock().add(keys, ended) {
+            let error = &error as &dyn std::error::Error;
+            warn!(error, "could not store a change of this agent's services; retrying, but a restart would lose it");
+            self.shared.wake.notify_one();
+        }
     }
 
-    async fn store_with(&self, keys: &[Key], last: Option<Record>) -> std::io::Result<()> {
-        let Some(files) = self.shared.files.as_ref().filter(|_| !keys.is_empty()) else { return Ok(()) };
+    /// Stores what could not be stored before. Returns whether nothing is left.
+    pub(super) async fn store_again(&self) -> bool {
+        let Unstored { keys, ended } = std::mem::take(&mut *self.shared.unstored.lock());
+        let keys = Vec::from_iter(keys);
+        if let Err(error) = self.append(&keys, &ended, Space::Spare).await {
+            debug!(error = &error as &dyn std::error::Error, "the local state still cannot be stored");
+            self.shared.unstored.lock().add(&keys, &ended);
+            return false;
+        }
+        if !keys.is_empty() {
+            info!("the changes of this agent's services are stored again");
+        }
+        true
+    }
+
+    async fn append(&self, keys: &[Key], ended: &[AttemptId], space: Space) -> std::io::Result<()> {
+        let Some(files) = self.shared.files.as_ref().filter(|_| keys.len() + ended.len() > 0) else { return Ok(()) };
         let stored = {
             // Within the lock, so that the newest state of an entry is the last in the journal.
             let entries = self.shared.entries.lock();
             let mut records = records(&entries, keys);
-            records.extend(last);
-            files.journal.append(records, Survives::PowerFailure)
+            records.extend(ended.iter().copied().map(Record::End));
+            files.journal.append(records, Survives::PowerFailure, space)
         };
         stored.await
     }

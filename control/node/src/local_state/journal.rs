@@ -20,6 +20,18 @@ const PIECE_BYTES: usize = 32 << 10;
 /// Zeros written ahead of the lines, so that a sync within that space need not wait for the journal of the file system.
 static ZEROS: [u8; 64 << 10] = [0; 64 << 10];
 
+/// The zeros that are kept ahead of the lines, so that a host can be drained when its disk is full.
+const RESERVE_BYTES: u64 = 128 << 10;
+
+/// The space that records may use.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Space {
+    /// They are refused unless the reserve is complete.
+    Spare,
+    /// They may use up the reserve.
+    Reserve,
+}
+
 /// The kind of failure that a record survives once it is acknowledged.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Survives {
@@ -34,6 +46,7 @@ pub(super) struct Journal(mpsc::Sender<Append>);
 struct Append {
     records: Vec<Record>,
     survives: Survives,
+    space: Space,
     done: oneshot::Sender<io::Result<()>>,
 }
 
@@ -42,6 +55,7 @@ impl Journal {
     pub(super) fn open(path: PathBuf, length: u64) -> io::Result<Journal> {
         let (sender, queue) = mpsc::channel();
         let mut writer = Writer { path, file: None, length, allocated: length, compact_at: COMPACT_MIN };
+        writer.prepare();
         std::thread::Builder::new().name("local-state".into()).spawn(move || {
             while let Ok(first) = queue.recv() {
                 writer.append(std::iter::once(first).chain(queue.try_iter()).collect());
@@ -55,10 +69,11 @@ impl Journal {
         &self,
         records: Vec<Record>,
         survives: Survives,
+        space: Space,
     ) -> impl Future<Output = io::Result<()>> + use<> {
         let (done, result) = oneshot::channel();
         // Without the thread, `done` is dropped, which the result shows.
-        let _ = self.0.send(Append { records, survives, done });
+        let _ = self.0.send(Append { records, survives, space, done });
         async { result.await.map_err(io::Error::other)? }
     }
 }
@@ -74,7 +89,10 @@ struct Writer {
 }
 
 impl Writer {
-    fn append(&mut self, group: Vec<Append>) {
+    fn append(&mut self, mut group: Vec<Append>) {
+        if let Err(error) = self.fill_reserve() {
+            answer(group.extract_if(.., |append| append.space == Space::Spare).collect(), Some(&error));
+        }
         let written = self.write(group.iter().flat_map(|append| &append.records));
         let (unsynced, synced): (Vec<_>, Vec<_>) = group.into_iter().partition(|one| one.survives == Survives::Kill);
         answer(unsynced, written.as_ref().err());
@@ -86,21 +104,43 @@ impl Writer {
                 warn!(error = &error as &dyn std::error::Error, "could not compact the local state; retrying later");
             }
             self.compact_at = COMPACT_MIN.max(self.length * GROWTH);
+            // A compacted file has no reserve.
+            self.prepare();
         }
     }
 
+    /// Fills the reserve before the disk is full.
+    fn prepare(&mut self) {
+        if let Err(error) = self.fill_reserve() {
+            warn!(error = &error as &dyn std::error::Error, "could not reserve disk space for the local state");
+        }
+    }
+
+    fn fill_reserve(&mut self) -> io::Result<()> {
+        let file = self.take_file()?;
+        let file = self.file.insert(file);
+        while self.allocated < self.length + RESERVE_BYTES {
+            file.write_all_at(&ZEROS, self.allocated)?;
+            self.allocated += ZEROS.len() as u64;
+        }
+        Ok(())
+    }
+
+    /// The open file, or else the file without whatever follows its last whole line.
+    fn take_file(&mut self) -> io::Result<File> {
+        if let Some(file) = self.file.take() {
+            return Ok(file);
+        }
+        let file = File::options().write(true).open(&self.path)?;
+        // A compacted file is shorter.
+        self.length = self.length.min(file.metadata()?.len());
+        file.set_len(self.length)?;
+        self.allocated = self.length;
+        Ok(file)
+    }
+
     fn write<'a>(&mut self, records: impl Iterator<Item = &'a Record>) -> io::Result<&File> {
-        let file = match self.file.take() {
-            Some(file) => file,
-            None => {
-                let file = File::options().write(true).open(&self.path)?;
-                // A compacted file is shorter.
-                self.length = self.length.min(file.metadata()?.len());
-                file.set_len(self.length)?;
-                self.allocated = self.length;
-                file
-            }
-        };
+        let file = self.take_file()?;
         let (mut records, mut lines, mut end) = (records.peekable(), Vec::new(), self.length);
         while let Some(record) = records.next() {
             record.append_to(&mut lines);
@@ -110,11 +150,7 @@ impl Writer {
                 lines.clear();
             }
         }
-        if end > self.allocated {
-            file.write_all_at(&ZEROS, end)?;
-            self.allocated = end + ZEROS.len() as u64;
-        }
-        self.length = end;
+        (self.length, self.allocated) = (end, self.allocated.max(end));
         Ok(self.file.insert(file))
     }
 

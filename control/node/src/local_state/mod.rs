@@ -13,6 +13,7 @@ mod effect;
 mod entries;
 mod entry;
 mod files;
+mod full_disk;
 mod full_sync;
 mod handle;
 mod journal;

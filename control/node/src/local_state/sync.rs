@@ -17,11 +17,14 @@ use tracing::{debug, info, warn};
 use super::entry::{Entry, Key, Writer};
 use super::full_sync::FullSync;
 use super::handle::{LocalState, is_final};
+use super::journal::Space;
 
 /// The interval while this node leaves the cluster.
 const LEAVING: Duration = Duration::from_secs(60);
 /// The interval while there is no leader.
 const RETRY: Duration = Duration::from_millis(250);
+/// The interval while the disk cannot be written.
+const STORE_RETRY: Duration = Duration::from_secs(1);
 /// How long changes of the registry are collected, and how much longer for each entry, because a round compares all.
 const COLLECT: Duration = Duration::from_millis(100);
 const COLLECT_PER_ENTRY: Duration = Duration::from_micros(100);
@@ -43,10 +46,16 @@ pub async fn run(local: LocalState, stop: CancellationToken) {
         reaps: HashMap::new(),
     };
     loop {
-        let pause = sync.round().await;
+        let mut pause = sync.round().await;
+        if !local.store_again().await {
+            pause = pause.min(STORE_RETRY);
+        }
         let collect = COLLECT + COLLECT_PER_ENTRY.mul_f64(local.shared.entries.lock().len() as f64);
         tokio::select! {
-            () = stop.cancelled() => return,
+            () = stop.cancelled() => {
+                local.store_again().await;
+                return;
+            }
             () = local.shared.wake.notified() => {}
             () = subscription.changed() => tokio::time::sleep(collect.min(pause)).await,
             changed = members.changed() => if changed.is_err() { return },
@@ -106,9 +115,7 @@ impl Sync {
             let newer = local.shared.entries.lock().take_over_newer(&view.registry);
             self.store(newer).await;
         }
-        if let Err(error) = local.take_over_interrupted(&view.registry).await {
-            warn!(error = &error as &dyn std::error::Error, "could not store the results of interrupted writes");
-        }
+        local.take_over_interrupted(&view.registry).await;
         if let Err(error) = local.complete(&view.registry).await {
             warn!(error = &error as &dyn std::error::Error, "could not store the entries adopted from the registry");
         }
@@ -208,9 +215,7 @@ impl Sync {
     }
 
     async fn store(&self, keys: Vec<Key>) {
-        if let Err(error) = self.local.store(keys).await {
-            warn!(error = &error as &dyn std::error::Error, "could not store the state of this agent's services");
-        }
+        self.local.store(&keys, &[], Space::Spare).await;
     }
 
     /// The pause until the next full sync, or until a refused entry is due.
