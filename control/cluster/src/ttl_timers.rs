@@ -59,13 +59,13 @@ impl<K: Clone + Ord + Hash> TtlTimers<K> {
         Some(if late { Renewal::Late } else { Renewal::InTime })
     }
 
-    /// Lets a running timer fire now.
-    pub fn expire(&mut self, key: &K, now: Instant) {
+    /// Lets a running timer fire at another time.
+    pub fn expire(&mut self, key: &K, at: Instant) {
         if let Some(deadline) = self.by_key.get_mut(key)
             && self.queue.remove(&(deadline.at, key.clone()))
         {
-            deadline.at = now;
-            self.queue.insert((now, key.clone()));
+            deadline.at = at;
+            self.queue.insert((at, key.clone()));
         }
     }
 

@@ -17,6 +17,8 @@ use tracing::error;
 
 /// How often the node's own entries are checked without any change.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
+/// The pause after a leader failed to register itself.
+const RETRY: Duration = Duration::from_secs(2);
 
 /// Keeps the node's own row in the catalog equal to [`Identity`]. A leader also writes its own health check; the health
 /// of other nodes is written by the leader's reconciliation.
@@ -52,6 +54,9 @@ pub(super) async fn keep_registered(
         }
         if leads && !led {
             write_config_entries(&cluster, &first).await;
+            if let Err(error) = cluster.deregister_former_names().await {
+                error!(error = &error as &dyn std::error::Error, "could not deregister the former name of this node");
+            }
         }
         let registration = if leads && !led && identity.server {
             Some(identity.registration())
@@ -77,7 +82,7 @@ pub(super) async fn keep_registered(
                     return;
                 }
             }
-            () = tokio::time::sleep(REFRESH_INTERVAL) => {}
+            () = tokio::time::sleep(if leads && !led { RETRY } else { REFRESH_INTERVAL }) => {}
         }
     }
 }

@@ -13,7 +13,7 @@ use callboard_cluster::tls::{Purpose, Tls};
 use callboard_cluster::{Cluster, RpcHandlers, RpcTls, acl, expire_decisions, private_files, retry_join, tls};
 use callboard_consensus::Role;
 use callboard_node::change_log::ChangeLog;
-use callboard_node::check::{CheckSettings, Checks, watch};
+use callboard_node::check::{CheckSettings, Checks, watch_with};
 use callboard_node::config_services::{ConfigServices, lacks_local_state};
 use callboard_node::connect::Authority;
 use callboard_node::event::Events;
@@ -216,7 +216,9 @@ impl Server {
         }
         tasks.spawn(expire_decisions(cluster.clone(), stop.clone()));
         tasks.spawn(acl::follow_leader(acl.clone(), cluster.clone(), stop.clone()));
-        tasks.spawn(watch(checks, stop.clone()));
+        let last_heartbeat =
+            folder.filter(|_| !cluster.is_agent()).map(|folder| folder.join("local-state/last-heartbeat"));
+        tasks.spawn(watch_with(checks, last_heartbeat, stop.clone()));
         if !cluster.observes() {
             tasks.spawn(change_log::follow(changes, cluster.clone(), events.clone(), stop.clone()));
         }

@@ -65,7 +65,9 @@ impl Reconciler {
                     tokio::select! {
                         () = tokio::time::sleep_until(until) => {}
                         () = self.state.wake.notified() => self.status_changed().await,
-                        Some(()) = async { self.presence.as_mut()?.changed().await.ok() } => self.plan.news(),
+                        Some(()) = async { self.presence.as_mut()?.changed().await.ok() } => {
+                            self.plan.presence_changed(Instant::now());
+                        }
                         () = self.observed.changed() => {
                             if self.observed_matches() == Some(false) {
                                 self.plan.doubt(Instant::now());

@@ -99,6 +99,12 @@ impl ReconcilePlan {
         self.news = true;
     }
 
+    /// Records that a presence was opened or has ended. Either way the registry has to hear of the instance now: a
+    /// server that has just returned waits only briefly.
+    pub(super) fn presence_changed(&mut self, now: Instant) {
+        (self.news, self.register_at) = (true, now);
+    }
+
     /// Records that the registry may publish wrong data. The registration is compared within a second.
     pub fn doubt(&mut self, now: Instant) {
         let soon = self.audited.map_or(now, |then| now.max(then + AUDIT_EVERY_MIN));

@@ -7,11 +7,28 @@ use callboard_proto::text::Text;
 use callboard_proto::{InstanceId, Node, NodeName};
 use callboard_registry::{Command, Missing, NodeUpdate, Prune, Registration, Registry};
 use futures_util::future::try_join_all;
+use tracing::info;
 
 use crate::error::Error;
 use crate::handle::Cluster;
 
 impl Cluster {
+    /// Removes the nodes that have the id of this one under another name: it was renamed while it was stopped. They
+    /// would keep the id reserved, and their services passing. On the leader.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn deregister_former_names(&self) -> Result<(), Error> {
+        let (own, registry) = (self.local_member(), self.registry());
+        let is_former = |node: &Node| *node.id == *own.node_id && !node.name.as_str().eq_ignore_ascii_case(&own.name);
+        let former: Vec<_> = registry.nodes().filter(|node| is_former(node)).collect();
+        for node in former {
+            info!(node = %node.name, "deregistering the former name of this node");
+            self.deregister_member(&node.name).await?;
+        }
+        Ok(())
+    }
+
     /// Removes a node with everything that its agent keeps registered. On the leader.
     ///
     /// # Errors

@@ -1,6 +1,6 @@
 //! The checks of this node: takes heartbeats and results, and writes what changed to the registry.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -91,6 +91,8 @@ pub(super) struct Shared {
     pub(super) state: Mutex<State>,
     /// Wakes the watcher: the next timer may now be earlier.
     pub(super) sooner: Notify,
+    /// Notified whenever a TTL starts again.
+    pub(super) renewed: Notify,
 }
 
 #[derive(Default)]
@@ -98,6 +100,8 @@ pub(super) struct State {
     pub(super) timers: TtlTimers<Key>,
     pub(super) presences: Presences,
     pub(super) outputs: DelayedOutputs,
+    /// The checks with a heartbeat or registration since the start, until the watcher has first seen this node lead.
+    pub(super) heard_early: Option<HashSet<Key>>,
     /// Recent measurements of TTL checks with limits.
     pub(super) qualities: HashMap<Key, Quality>,
 }
@@ -120,8 +124,9 @@ impl Checks {
     /// The checks of a cluster; `watch` runs them.
     #[must_use]
     pub fn new(cluster: Cluster, settings: CheckSettings, acl: Arc<Acl>) -> Checks {
-        let (scripts, state, sooner) = (Scripts::new(settings.scripts), Mutex::default(), Notify::new());
-        Checks { shared: Arc::new(Shared { cluster, settings, acl, scripts, state, sooner }) }
+        let state = State { heard_early: Some(HashSet::new()), ..State::default() };
+        let (scripts, state, sooner) = (Scripts::new(settings.scripts), Mutex::new(state), Notify::new());
+        Checks { shared: Arc::new(Shared { cluster, settings, acl, scripts, state, sooner, renewed: Notify::new() }) }
     }
 
     /// Sets the checks of this node's configuration files: their scripts are run even if others are not.
@@ -171,6 +176,7 @@ impl Checks {
             if let Some(check) = registry.check(node, id.as_str()) {
                 // The registration may come from a new process, so the old presence no longer applies.
                 self.shared.state.lock().presences.bind(&key_of(check), None);
+                self.shared.state.lock().note_heard(&key_of(check));
                 self.start_timer(check);
             }
         }
@@ -179,9 +185,18 @@ impl Checks {
     pub(super) fn start_timer(&self, check: &Check) {
         if let Some(ttl) = ttl_of(check) {
             let is_sooner = self.shared.state.lock().timers.start(key_of(check), ttl, Instant::now());
+            self.shared.renewed.notify_one();
             if is_sooner {
                 self.shared.sooner.notify_one();
             }
+        }
+    }
+
+    /// Restarts a timer that has fired without making its check critical: a heartbeat was being written, or the expiry
+    /// could not be written. It would never fire again otherwise.
+    pub(super) fn restart_if_missed(&self, check: &Check) {
+        if check.status != CheckStatus::Critical && self.shared.state.lock().timers.has_fired(&key_of(check)) {
+            self.start_timer(check);
         }
     }
 
@@ -236,8 +251,10 @@ impl Checks {
     /// Renews the TTL timer of a check, on the leader.
     pub fn renew_local(&self, key: &Key, presence: Option<PresenceId>) -> HeartbeatOutcome {
         let mut state = self.shared.state.lock();
+        state.note_heard(key);
         let Some(renewal) = state.timers.renew(key, Instant::now()) else { return HeartbeatOutcome::Unknown };
         state.presences.bind(key, presence);
+        self.shared.renewed.notify_one();
         match renewal {
             ttl_timers::Renewal::InTime => HeartbeatOutcome::InTime,
             ttl_timers::Renewal::Late => {
@@ -302,6 +319,12 @@ impl Checks {
 }
 
 impl State {
+    fn note_heard(&mut self, key: &Key) {
+        if let Some(heard) = &mut self.heard_early {
+            heard.insert(key.clone());
+        }
+    }
+
     fn assess(
         &mut self,
         key: &Key,

@@ -9,6 +9,7 @@
 mod alias;
 mod checks;
 mod key;
+mod last_heartbeat;
 mod outputs;
 mod owner;
 mod presence;
@@ -16,4 +17,4 @@ mod scripts;
 mod watcher;
 
 pub use checks::{CheckSettings, Checks, Heartbeat, HeartbeatError};
-pub use watcher::watch;
+pub use watcher::{watch, watch_with};

@@ -5,8 +5,9 @@
 //! deregisters instances that stay critical for too long.
 
 use std::collections::{HashMap, HashSet};
+use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use callboard::check::schedule::Reap;
 use callboard::check::{Context, Runner, Verdict, ttl};
@@ -21,9 +22,9 @@ use tracing::{info, warn};
 
 use super::alias::alias_status;
 use super::checks::Checks;
-use super::key::{Key, key_of};
-use super::owner;
+use super::key::{Key, key_of, ttl_of};
 use super::presence::{Loss, Presences};
+use super::{last_heartbeat, owner};
 use crate::host::child_process::TOKEN_VARIABLES;
 
 /// The maximum number of results that wait to be written. A result beyond this is dropped; the next run of the check
@@ -34,6 +35,17 @@ const PROCESS_ENDED: &str = "Process ended: its connection to the registry close
 
 /// Runs the checks of a cluster until `stop` is cancelled.
 pub async fn watch(checks: Checks, stop: CancellationToken) {
+    watch_with(checks, None, stop).await;
+}
+
+/// As [`watch`], with the file in which a single server keeps the time of the last heartbeat.
+pub async fn watch_with(checks: Checks, file: Option<PathBuf>, stop: CancellationToken) {
+    let mut silence = file.as_deref().map(last_heartbeat::silence);
+    if let Some(file) = file {
+        let shared = checks.shared.clone();
+        let keep = async move { last_heartbeat::keep(file, &shared.cluster, &shared.renewed).await };
+        tokio::spawn(stop.clone().run_until_cancelled_owned(keep));
+    }
     let (verdicts, found) = mpsc::channel(VERDICTS_MAX);
     tokio::spawn(write_verdicts(checks.clone(), found));
     let cluster = checks.shared.cluster.clone();
@@ -67,7 +79,8 @@ pub async fn watch(checks: Checks, stop: CancellationToken) {
                 let Some(now) = now else { return };
                 leads = now;
                 if leads {
-                    watcher.start_timers();
+                    watcher.apply_changes(&stop).await;
+                    watcher.start_timers(silence.take().filter(|_| cluster.status().is_only_voter()).unwrap_or_default());
                 } else {
                     watcher.checks.shared.state.lock().presences = Presences::default();
                 }
@@ -115,6 +128,7 @@ impl Watcher {
                     } else if let Some(reap) = self.reaps.get_mut(&key_of(after)) {
                         reap.note(after.status, Instant::now());
                     }
+                    self.checks.restart_if_missed(after);
                 }
                 CheckChange::Removed(check) => self.end(check),
             }
@@ -159,12 +173,15 @@ impl Watcher {
         }
     }
 
-    /// Restarts every TTL timer: the former leader kept them in its memory.
-    fn start_timers(&self) {
-        let seen = self.seen.clone();
-        for change in seen.checks_since(&Registry::default()) {
-            if let CheckChange::Added(check) = change {
-                self.checks.start_timer(check);
+    /// Restarts every TTL timer: the former leader kept them in its memory. No server received a heartbeat during
+    /// `silence`.
+    fn start_timers(&self, silence: Duration) {
+        let (mut state, now) = (self.checks.shared.state.lock(), Instant::now());
+        let heard = state.heard_early.take().unwrap_or_default();
+        for (key, ttl) in self.seen.checks().filter_map(|check| Some((key_of(check), ttl_of(check)?))) {
+            state.timers.start(key.clone(), ttl, now);
+            if !heard.contains(&key) {
+                state.timers.expire(&key, now + last_heartbeat::remaining(ttl, silence));
             }
         }
     }
@@ -250,7 +267,7 @@ impl Watcher {
         let now = Instant::now();
         let leads = restarted && self.checks.shared.cluster.is_leader();
         let registry = self.checks.shared.cluster.registry();
-        let (ended, late, outputs) = {
+        let (ended, fired, outputs) = {
             let mut state = self.checks.shared.state.lock();
             let ended = match state.presences.due(now, |key| host_of(&registry, key)) {
                 Loss::Ended(checks) => checks,
@@ -264,7 +281,7 @@ impl Watcher {
         };
         let status_of =
             |key: &Key| registry.check(&key.0, key.1.as_str()).map(|check| (check.status, check.output.clone()));
-        let late = late.into_iter().filter(|_| leads).filter_map(|key| {
+        let late = fired.iter().filter(|_| leads).cloned().filter_map(|key| {
             let (status, last) = status_of(&key)?;
             let last = outputs.iter().find(|(other, _)| *other == key).map_or(last, |(_, output)| output.clone());
             let output = if ended.contains(&key) { PROCESS_ENDED.into() } else { ttl::expired(&last).into() };
@@ -289,6 +306,11 @@ impl Watcher {
             });
         for result in futures_util::future::join_all(writes).await {
             report(result.map(|_| ()));
+        }
+        if restarted {
+            let registry = self.checks.shared.cluster.registry();
+            let checks = fired.iter().filter_map(|(node, id)| registry.check(node, id.as_str()));
+            checks.for_each(|check| self.checks.restart_if_missed(check));
         }
     }
 

@@ -24,7 +24,14 @@ pub(super) struct Entries {
 }
 
 impl Entries {
-    pub(super) fn new(node: NodeName, by_key: BTreeMap<Key, Entry>) -> Entries {
+    pub(super) fn new(node: NodeName, mut by_key: BTreeMap<Key, Entry>) -> Entries {
+        for entry in by_key.values_mut() {
+            let Entry::Registered(registered) = entry else { continue };
+            // The node may have been renamed since the entry was stored.
+            for check in registered.checks.iter_mut().filter(|check| check.node != node) {
+                Arc::make_mut(check).node = node.clone();
+            }
+        }
         Entries { node, by_key }
     }
 
