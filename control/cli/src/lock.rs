@@ -9,6 +9,7 @@ use std::time::Duration;
 use callboard::Client;
 use callboard::lock::{Locked, Lost, Permit, SessionSettings};
 use callboard_node::host::child_process::{self, ChildProcess};
+use callboard_proto::session::LOCK_DELAY_MAX;
 use clap::Args;
 use tokio::signal::unix::SignalKind;
 
@@ -34,9 +35,12 @@ pub(crate) struct Lock {
     /// Maximum wait for the lock, for example 30s; 0 waits forever
     #[arg(long, value_name = "TIME", default_value = "0s", alias = "try")]
     timeout: String,
-    /// Time until the lock is free if this process dies
+    /// Time without contact to the registry after which the lock is lost
     #[arg(long, value_name = "TIME", default_value = TTL_DEFAULT)]
     ttl: String,
+    /// Time until a lock that was lost, not released, can be taken again; at most 60s, not with -n [default: 15s]
+    #[arg(long, value_name = "TIME")]
+    lock_delay: Option<String>,
     /// Exit with 2 if the command fails
     #[arg(long)]
     child_exit_code: bool,
@@ -89,6 +93,16 @@ pub(crate) async fn run(lock: Lock) -> CommandResult {
     if lock.n == 0 {
         return Err(Failure::usage("Lock holder limit must be positive"));
     }
+    let mut settings = SessionSettings { ttl, ..SessionSettings::default() };
+    if let Some(delay) = &lock.lock_delay {
+        settings.lock_delay = time("-lock-delay", delay)?;
+        if lock.n > 1 {
+            return Err(Failure::usage("-lock-delay cannot be used with -n: a slot of a semaphore has no lock delay"));
+        }
+        if settings.lock_delay > LOCK_DELAY_MAX {
+            return Err(Failure::usage("-lock-delay must be at most 60s"));
+        }
+    }
     let mut command = child_process::command(&lock.program, by_shell)?;
     command.env("CONSUL_LOCK_HELD", "true");
     let client = lock.client.api()?.client;
@@ -99,9 +113,9 @@ pub(crate) async fn run(lock: Lock) -> CommandResult {
     };
     talk(&format!("Setting up lock at path: {}", lock.prefix));
     let (mut terminate, mut interrupt) = (listen(SignalKind::terminate())?, listen(SignalKind::interrupt())?);
-    let name =
+    settings.name =
         lock.name.clone().unwrap_or_else(|| format!("Lock for {:?} at {:?}", lock.program.join(" "), lock.prefix));
-    let taking = take(&client, &lock, name, ttl);
+    let taking = take(&client, &lock, settings);
     let result = tokio::select! {
         held = taking => held,
         () = pause(timeout) => Err(Failure::new(Kind::TimedOut, format!("Lock acquisition failed: timed out after {timeout:?}"))),
@@ -143,15 +157,14 @@ pub(crate) async fn run(lock: Lock) -> CommandResult {
     }
 }
 
-async fn take(client: &Client, lock: &Lock, name: String, ttl: Duration) -> Result<Held, Failure> {
+async fn take(client: &Client, lock: &Lock, settings: SessionSettings) -> Result<Held, Failure> {
     let prefix = lock.prefix.trim_matches('/');
     if lock.n == 1 {
-        let settings = SessionSettings { name, ttl, ..SessionSettings::default() };
         let locked = client.lock(format!("{prefix}/.lock")).session(settings);
         let locked = locked.monitor_failures_max(lock.monitor_retry).acquire().await?;
         return Ok(Held::Alone(Box::new(locked)));
     }
-    let permit = client.semaphore(prefix, lock.n).ttl(ttl).name(name);
+    let permit = client.semaphore(prefix, lock.n).ttl(settings.ttl).name(settings.name);
     let permit = permit.monitor_failures_max(lock.monitor_retry).acquire().await?;
     Ok(Held::Among(Box::new(permit)))
 }

@@ -1,5 +1,6 @@
 //! State that only the leader holds, in memory: the deadlines of sessions and of TTL checks.
 
+use callboard_proto::text::Text;
 use callboard_proto::{CheckId, NodeName};
 use serde::{Deserialize, Serialize};
 
@@ -22,8 +23,8 @@ impl<'a> LeaderMemory<'a> {
 
 /// The TTL timers of sessions, used while this node leads.
 pub trait SessionTimers: Send + Sync {
-    /// Restarts the TTL of a session. Returns whether the session exists.
-    fn renew_session(&self, session: &str) -> bool;
+    /// Restarts the TTL of a session, and sets the presence that it depends on. Returns whether the session exists.
+    fn renew_session(&self, session: &str, holder: Option<SessionHolder>) -> bool;
 }
 
 /// The TTL timers of checks, used while this node leads.
@@ -50,3 +51,12 @@ pub enum HeartbeatOutcome {
 /// Identifies a presence: an open request that ends with its process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct PresenceId(pub u64);
+
+/// The process that renews a session.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SessionHolder {
+    /// Its presence.
+    pub presence: PresenceId,
+    /// The address of its host.
+    pub host: Text,
+}

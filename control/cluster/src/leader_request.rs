@@ -12,7 +12,7 @@ use callboard_registry::{Command, KvCondition, Outcome, TxnFault, TxnOp, TxnOutc
 
 use crate::error::Error;
 use crate::handle::Cluster;
-use crate::leader_memory::{CheckTimers, HeartbeatOutcome, LeaderMemory, PresenceId, SessionTimers};
+use crate::leader_memory::{CheckTimers, HeartbeatOutcome, LeaderMemory, PresenceId, SessionHolder, SessionTimers};
 use crate::rpc::{LeaderRequest, LeaderResponse, LeaderResult, ReadGuarantee, RequestError};
 
 /// How often acquiring a lock is attempted while other clients write the key.
@@ -39,13 +39,36 @@ impl Cluster {
         }
     }
 
-    /// Restarts the TTL of a session. Returns whether the session exists.
+    /// Restarts the TTL of a session, and sets the presence that it depends on. Returns whether the session exists.
     ///
     /// # Errors
     /// When no leader can be reached.
-    pub async fn renew_session(&self, timers: &dyn SessionTimers, id: &Text) -> Result<bool, Error> {
-        let request = LeaderRequest::RenewSession { id: id.clone() };
-        Ok(self.ask_leader_with(LeaderMemory::of_sessions(timers), request).await? == LeaderResult::Confirmed(true))
+    pub async fn renew_session(
+        &self,
+        timers: &dyn SessionTimers,
+        id: &Text,
+        holder: Option<SessionHolder>,
+    ) -> Result<bool, Error> {
+        let present = holder.map(|holder| LeaderRequest::PresentRenewal { id: id.clone(), holder });
+        let plain = LeaderRequest::RenewSession { id: id.clone() };
+        Ok(self.renew(LeaderMemory::of_sessions(timers), present, plain).await? == LeaderResult::Confirmed(true))
+    }
+
+    /// Sends the form of a renewal that names a presence, or the plain one if there is none or the leader is of an
+    /// earlier release.
+    async fn renew(
+        &self,
+        memory: LeaderMemory<'_>,
+        present: Option<LeaderRequest>,
+        plain: LeaderRequest,
+    ) -> Result<LeaderResult, Error> {
+        if let Some(present) = present {
+            match self.ask_leader_with(memory, present).await {
+                Err(Error::Forwarded(_)) => {}
+                result => return result,
+            }
+        }
+        self.ask_leader_with(memory, plain).await
     }
 
     /// Restarts the TTL of a check, and sets the presence that it depends on.
@@ -59,17 +82,9 @@ impl Cluster {
         id: CheckId,
         presence: Option<PresenceId>,
     ) -> Result<HeartbeatOutcome, Error> {
-        let ask = |request| self.ask_leader_with(LeaderMemory::of_checks(timers), request);
         let plain = LeaderRequest::Heartbeat { node: node.clone(), id: id.clone() };
-        let result = match presence {
-            None => ask(plain).await,
-            Some(presence) => match ask(LeaderRequest::PresentHeartbeat { node, id, presence }).await {
-                // A leader of an earlier release knows no presences.
-                Err(Error::Forwarded(_)) => ask(plain).await,
-                result => result,
-            },
-        };
-        match result? {
+        let present = presence.map(|presence| LeaderRequest::PresentHeartbeat { node, id, presence });
+        match self.renew(LeaderMemory::of_checks(timers), present, plain).await? {
             LeaderResult::Heartbeat(outcome) => Ok(outcome),
             _ => Err(Error::unexpected_response()),
         }
@@ -138,17 +153,12 @@ impl Cluster {
         }
         let missing = || RequestError::Failed("this node has no timers for the request".to_owned());
         let checks = || memory.checks.ok_or_else(missing);
+        let sessions = || memory.sessions.ok_or_else(missing);
         let mut log_index = 0;
         let result = match request {
-            LeaderRequest::RenewSession { id } => {
-                let exists = memory.sessions.ok_or_else(missing)?.renew_session(&id);
-                // The holder of a lock relies on the response. A later leader starts the TTL again, but one that has
-                // replaced this node already would not know of the renewal.
-                if !self.is_sole_leader() {
-                    let confirmed = self.forwarder.raft.read_barrier(ReadGuarantee::Lease.into()).await;
-                    confirmed.map_err(|error| RequestError::Retry(error.to_string()))?;
-                }
-                LeaderResult::Confirmed(exists)
+            LeaderRequest::RenewSession { id } => self.confirm_renewal(sessions()?.renew_session(&id, None)).await?,
+            LeaderRequest::PresentRenewal { id, holder } => {
+                self.confirm_renewal(sessions()?.renew_session(&id, Some(holder))).await?
             }
             LeaderRequest::Heartbeat { node, id } => LeaderResult::Heartbeat(checks()?.renew_check(&node, &id, None)),
             LeaderRequest::PresentHeartbeat { node, id, presence } => {
@@ -183,6 +193,16 @@ impl Cluster {
         Ok(LeaderResponse { result, log_index })
     }
 
+    /// The holder of a lock relies on the response to a renewal. A later leader starts the TTL again, but one that has
+    /// replaced this node already would not know of the renewal.
+    async fn confirm_renewal(&self, exists: bool) -> Result<LeaderResult, RequestError> {
+        if !self.is_sole_leader() {
+            let confirmed = self.forwarder.raft.read_barrier(ReadGuarantee::Lease.into()).await;
+            confirmed.map_err(|error| RequestError::Retry(error.to_string()))?;
+        }
+        Ok(LeaderResult::Confirmed(exists))
+    }
+
     /// Whether a client agent may send a request: for its own checks, and to leave the cluster.
     pub(crate) fn is_for_agents(&self, request: &LeaderRequest) -> bool {
         match request {
@@ -195,6 +215,7 @@ impl Cluster {
             LeaderRequest::Acquire { .. }
             | LeaderRequest::Transact { .. }
             | LeaderRequest::RenewSession { .. }
+            | LeaderRequest::PresentRenewal { .. }
             | LeaderRequest::Heartbeat { .. }
             | LeaderRequest::PresentHeartbeat { .. }
             | LeaderRequest::PresenceLost { .. }

@@ -53,7 +53,7 @@ pub use gossip::{
     Keyring, KeyringOptions, Member, MemberInfo, MemberList, MemberRole, MemberStatus, Statement, TimedBroadcast,
 };
 pub use handle::{Cluster, View};
-pub use leader_memory::{CheckTimers, HeartbeatOutcome, PresenceId, SessionTimers};
+pub use leader_memory::{CheckTimers, HeartbeatOutcome, PresenceId, SessionHolder, SessionTimers};
 pub use membership::join::retry_join;
 pub use membership::leave::ForceLeaveError;
 pub use membership::server_info::{Health, ServerHealth, ServerInfo};

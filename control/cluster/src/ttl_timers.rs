@@ -1,4 +1,4 @@
-//! Timers for everything that expires without renewal: TTL checks, sessions, lock delays. Pure: time is an argument.
+//! Timers for everything that expires without renewal: TTL checks, sessions, lock delays. Time is an argument.
 //!
 //! They exist only in the leader's memory. A renewal that changes nothing never reaches the log, and a new leader
 //! restarts every timer.
@@ -107,6 +107,14 @@ impl<K: Clone + Ord + Hash> TtlTimers<K> {
     #[cfg(test)]
     pub(crate) fn len(&self) -> usize {
         self.by_key.len()
+    }
+}
+
+/// Waits until the next timer fires, or for ever if there is none.
+pub async fn sleep_until(next: Option<Instant>) {
+    match next {
+        Some(next) => tokio::time::sleep_until(next.into()).await,
+        None => std::future::pending().await,
     }
 }
 

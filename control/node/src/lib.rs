@@ -3,6 +3,7 @@
 //! - [`local_state`] keeps what is registered with this agent, and writes it again when the registry has lost it.
 //!   [`config_services`] adds the services of the configuration files.
 //! - [`check`] runs health checks, [`session`] expires sessions, and [`connect`] is the CA of the mesh.
+//!   [`presence_loss`] expires the checks and sessions of a process that has ended.
 //! - [`dns`] serves DNS, [`event`] delivers user events, and [`exec`] runs remote commands where the settings allow it.
 //! - [`catalog`] has the views of the registry that the HTTP API, DNS, xDS and the command line share.
 //! - [`change_log`] records recent changes, [`traffic`] which services call each other, and [`telemetry`] metrics.
@@ -20,6 +21,8 @@ pub mod exec;
 pub mod host;
 pub mod local_state;
 pub mod log_stream;
+mod presence;
+pub mod presence_loss;
 pub mod session;
 pub mod telemetry;
 pub mod text;

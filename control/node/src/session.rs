@@ -2,18 +2,23 @@
 //!
 //! The leader keeps the timers in memory: a renewal never reaches the log, and a new leader restarts every timer.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use callboard_cluster::ttl_timers::TtlTimers;
-use callboard_cluster::{Cluster, Error, SessionTimers};
+use callboard_cluster::ttl_timers::{TtlTimers, sleep_until};
+use callboard_cluster::{Cluster, Error, SessionHolder, SessionTimers};
 use callboard_proto::api::query::Consistency;
 use callboard_proto::session::SessionRow;
 use callboard_proto::text::Text;
 use callboard_registry::{Command, Registry, SessionChange, Topic};
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
-use tracing::warn;
+use tracing::{info, warn};
+
+use crate::check::Checks;
+use crate::presence::{Dependent, Presences};
 
 /// A session expires after this many times its TTL, as with Consul. A renewal may be on its way, and clients configure
 /// half of the time that they need.
@@ -32,17 +37,24 @@ pub struct SessionSettings {
 #[derive(Clone)]
 pub struct Sessions {
     shared: Arc<Shared>,
+    presences: Arc<Presences>,
 }
 
 struct Shared {
     cluster: Cluster,
     settings: SessionSettings,
     timers: Mutex<TtlTimers<Text>>,
+    /// The address of the holder of each session that has named a presence.
+    hosts: Mutex<HashMap<Text, Text>>,
+    /// Wakes [`watch`]: a timer fires earlier.
+    sooner: Notify,
 }
 
 impl SessionTimers for Sessions {
-    fn renew_session(&self, session: &str) -> bool {
-        self.renew_local(session).is_some()
+    fn renew_session(&self, session: &str, holder: Option<SessionHolder>) -> bool {
+        let Some(session) = self.renew_local(session) else { return false };
+        self.bind(&session.id, holder.filter(|_| session.ttl().is_some()));
+        true
     }
 }
 
@@ -50,7 +62,33 @@ impl Sessions {
     /// The sessions of a cluster; [`watch`] expires them.
     #[must_use]
     pub fn new(cluster: Cluster, settings: SessionSettings) -> Sessions {
-        Sessions { shared: Arc::new(Shared { cluster, settings, timers: Mutex::default() }) }
+        let (timers, hosts, sooner) = Default::default();
+        Sessions { shared: Arc::new(Shared { cluster, settings, timers, hosts, sooner }), presences: Arc::default() }
+    }
+
+    /// Lets sessions depend on the presences that checks depend on. Call it before the handle is cloned.
+    #[must_use]
+    pub fn with_presences_of(self, checks: &Checks) -> Sessions {
+        Sessions { presences: checks.shared_presences().clone(), ..self }
+    }
+
+    fn bind(&self, id: &Text, holder: Option<SessionHolder>) {
+        self.presences.bind(&Dependent::Session(id.clone()), holder.as_ref().map(|holder| holder.presence));
+        match holder {
+            Some(holder) => self.shared.hosts.lock().insert(id.clone(), holder.host),
+            None => self.shared.hosts.lock().remove(id),
+        };
+    }
+
+    pub(crate) fn host_of(&self, id: &Text) -> Option<Text> {
+        self.shared.hosts.lock().get(id).cloned()
+    }
+
+    /// Lets the TTL of a session run out now.
+    pub(crate) fn process_ended(&self, id: &Text) {
+        info!(session = %id, "the process of a session ended; ending the session");
+        self.shared.timers.lock().expire(id, Instant::now());
+        self.shared.sooner.notify_one();
     }
 
     /// The shortest TTL that a session may have.
@@ -64,8 +102,16 @@ impl Sessions {
     /// # Errors
     /// If no leader can be reached, or it has lost its quorum.
     pub async fn renew(&self, id: &Text) -> Result<Option<Arc<SessionRow>>, Error> {
+        self.renew_for(id, None).await
+    }
+
+    /// As [`Self::renew`]. Until the next renewal, the session also ends with the presence of its holder.
+    ///
+    /// # Errors
+    /// As [`Self::renew`].
+    pub async fn renew_for(&self, id: &Text, holder: Option<SessionHolder>) -> Result<Option<Arc<SessionRow>>, Error> {
         let cluster = &self.shared.cluster;
-        if !cluster.renew_session(self, id).await? {
+        if !cluster.renew_session(self, id, holder).await? {
             return Ok(None);
         }
         // The session may have been created through another node a moment ago.
@@ -95,7 +141,10 @@ impl Sessions {
         for change in now.sessions_since(&before) {
             match change {
                 SessionChange::Put(session) => start(&mut timers, session),
-                SessionChange::Removed(session) => timers.remove(&session.id),
+                SessionChange::Removed(session) => {
+                    timers.remove(&session.id);
+                    self.bind(&session.id, None);
+                }
             }
         }
     }
@@ -153,6 +202,7 @@ pub async fn watch(sessions: Sessions, stop: CancellationToken) {
         tokio::select! {
             () = stop.cancelled() => return,
             () = subscription.changed() => {}
+            () = sessions.shared.sooner.notified() => {}
             changed = cluster.leadership_change(leads) => {
                 let Some(changed) = changed else { return };
                 leads = changed;
@@ -162,12 +212,5 @@ pub async fn watch(sessions: Sessions, stop: CancellationToken) {
             }
             () = sleep_until(next) => sessions.delete_expired(leads).await,
         }
-    }
-}
-
-async fn sleep_until(next: Option<Instant>) {
-    match next {
-        Some(next) => tokio::time::sleep_until(next.into()).await,
-        None => std::future::pending().await,
     }
 }

@@ -19,6 +19,7 @@ use callboard_node::connect::Authority;
 use callboard_node::event::Events;
 use callboard_node::exec::Exec;
 use callboard_node::local_state::{self, Folder, LocalState};
+use callboard_node::presence_loss;
 use callboard_node::session::{SessionSettings, Sessions};
 use callboard_node::telemetry::Telemetry;
 use callboard_node::{change_log, connect, dns, event, exec, session, telemetry};
@@ -104,7 +105,8 @@ impl Server {
             ..CheckSettings::default()
         };
         let checks = Checks::new(cluster.clone(), check_settings, acl.clone());
-        let sessions = Sessions::new(cluster.clone(), SessionSettings { ttl_min: config.session_ttl_min });
+        let sessions = Sessions::new(cluster.clone(), SessionSettings { ttl_min: config.session_ttl_min })
+            .with_presences_of(&checks);
         let authority = Authority::new(cluster.clone(), authority_options(&config, &identity));
         let (call, calls) = Exec::calls();
         let events = Events::new(cluster.clone(), identity.node_name.clone(), config.remote_exec.then_some(call));
@@ -216,6 +218,7 @@ impl Server {
         }
         tasks.spawn(expire_decisions(cluster.clone(), stop.clone()));
         tasks.spawn(acl::follow_leader(acl.clone(), cluster.clone(), stop.clone()));
+        tasks.spawn(presence_loss::watch(cluster.clone(), checks.clone(), sessions.clone(), stop.clone()));
         let last_heartbeat =
             folder.filter(|_| !cluster.is_agent()).map(|folder| folder.join("local-state/last-heartbeat"));
         tasks.spawn(watch_with(checks, last_heartbeat, stop.clone()));

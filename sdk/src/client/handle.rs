@@ -5,6 +5,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use tokio::runtime::Handle;
 use tokio_util::sync::DropGuard;
 use tracing::warn;
 
@@ -15,8 +16,8 @@ use crate::call::{CallStats, CallTotals, HttpService, HttpSettings, RulesWatch, 
 use crate::config::ClientBuilder;
 use crate::error::Error;
 use crate::net::RequestBody;
-use crate::registration::{HeartbeatThread, Presence, Registered, RegistrationContext, Service};
-use crate::registry::{Api, RegistryHandle, Transport};
+use crate::registration::{HeartbeatThread, Registered, RegistrationContext, Service};
+use crate::registry::{Api, HeldPresence, Owner, Presence, RegistryHandle, Transport};
 use crate::retry::RetryBudget;
 use crate::watch::{Watch, WatchHandle, WatchView};
 
@@ -36,7 +37,7 @@ pub struct Client {
 /// The tasks and watches that a client has started. They end with the last clone of the client.
 #[derive(Default)]
 struct Started {
-    // Set by the first registration: the thread that sends heartbeats, over its own connections.
+    // Set by the first registration or session: the thread that sends heartbeats, over its own connections.
     heartbeats: OnceLock<Option<(HeartbeatThread, Arc<Api>)>>,
     presence: Presence,
     watched: WatchedServices,
@@ -46,6 +47,12 @@ struct Started {
     traffic: OnceLock<DropGuard>,
     // The rules that adapters follow, by service and settings.
     followed: Mutex<HashMap<String, Arc<ServiceRules>>>,
+}
+
+impl Owner for Client {
+    fn session_presence(&self) -> Option<HeldPresence> {
+        self.base.config.session_presence.then(|| self.hold_presence())?
+    }
 }
 
 impl Client {
@@ -68,7 +75,7 @@ impl Client {
 
     /// Returns a handle to the registry that keeps this client alive.
     pub(super) fn registry(&self) -> RegistryHandle {
-        self.base.registry.with_client(Arc::clone(&self.started) as _)
+        self.base.registry.with_client(Arc::new(self.clone()))
     }
 
     /// Returns the retry budget of connections without their own settings.
@@ -94,7 +101,7 @@ impl Client {
             tasks: self.base.registry.tasks(),
             shutdown: self.base.registry.shutdown(),
             thread: heartbeats.map(|(thread, _)| thread),
-            presence: config.dialer.is_network().then_some(&self.started.presence),
+            presence: service.ttl.and_then(|_| self.hold_presence()).map(|held| held.id),
             find_watch: Box::new(move || {
                 let handle = started.upgrade()?.watched.find(&key)?;
                 Some(handle.shared.clone())
@@ -103,6 +110,22 @@ impl Client {
             silence_max: config.wait + config.wait / 16 + config.request_timeout,
         };
         crate::registration::register(context, service).await
+    }
+
+    /// Returns a share of the presence, which the first share opens; none if the registry is not reached by a network.
+    fn hold_presence(&self) -> Option<HeldPresence> {
+        if !self.base.config.dialer.is_network() {
+            return None;
+        }
+        let heartbeats = self.started.heartbeats.get_or_init(|| self.start_heartbeats()).as_ref();
+        let api = heartbeats.map_or(self.api(), |(_, api)| api).clone();
+        let (id, task) = self.started.presence.share(api.clone());
+        match (task, heartbeats) {
+            (Some(task), Some((thread, _))) => thread.spawn(self.base.registry.tasks(), task),
+            (Some(task), None) => self.base.registry.tasks().spawn(task),
+            (None, _) => {}
+        }
+        Some(HeldPresence { id, api, runtime: heartbeats.map_or_else(Handle::current, |(thread, _)| thread.runtime()) })
     }
 
     /// Starts the heartbeat thread; none if heartbeats are sent from the application's runtime.

@@ -31,7 +31,7 @@ impl Client {
     /// # Errors
     /// As forevery request.
     pub async fn session_renew(&self, id: &str) -> Result<Option<Session>, Error> {
-        self.api().session_renew(id, self.api().request_timeout).await
+        self.api().session_renew(id, None, self.api().request_timeout).await
     }
 
     /// Returns a session; none when it does not exist.

@@ -29,6 +29,7 @@ pub struct ClientBuilder {
     pub(crate) node: Option<(String, String)>,
     pub(crate) cache_dir: Option<PathBuf>,
     pub(crate) stale_reads: bool,
+    pub(crate) session_presence: bool,
     pub(crate) follow_rules: bool,
     pub(crate) report_traffic: Option<bool>,
     pub(crate) caller: Option<String>,
@@ -83,6 +84,7 @@ impl Default for ClientBuilder {
             node: None,
             cache_dir: None,
             stale_reads: true,
+            session_presence: true,
             follow_rules: true,
             report_traffic: None,
             caller: None,
@@ -170,6 +172,13 @@ impl ClientBuilder {
     /// works without one.
     pub fn stale_reads(mut self, on: bool) -> Self {
         self.stale_reads = on;
+        self
+    }
+
+    /// Sets whether the registry ends the sessions of locks and semaphores as soon as this process has ended. On by
+    /// default; otherwise only their TTL counts. [`crate::lock`] says when to switch it off.
+    pub fn session_presence(mut self, on: bool) -> Self {
+        self.session_presence = on;
         self
     }
 

@@ -23,11 +23,13 @@ use tracing::{debug, warn};
 use super::read_failures::ReadFailures;
 use super::session_lease::{Renewal, SessionLease};
 use crate::error::{Error, chain};
-use crate::registry::{KvPut, RegistryHandle};
+use crate::registry::{HeldPresence, KvPut, RegistryHandle};
 use crate::watch::{BlockingQuery, QueryLoop, Update, leader_only};
 
 /// How often the task tries to end the session in the registry.
 const END_ATTEMPTS: usize = 2;
+/// The pause after the registry could not be told of a presence. It waits 400 ms before it ends the session.
+const PRESENCE_RETRY: Duration = Duration::from_millis(150);
 
 /// Settings of a [`Session`].
 #[derive(Debug, Clone)]
@@ -138,9 +140,14 @@ impl Session {
             lost: watch::Sender::new(None),
             release_at_end: Mutex::new(None),
         });
-        let task = SessionTask { registry: registry.clone(), shared: shared.clone() };
+        let task =
+            SessionTask { registry: registry.clone(), shared: shared.clone(), presence: registry.session_presence() };
         let (ended, done) = (end.clone(), CancellationToken::new());
         let finished = done.clone().drop_guard();
+        if let Some(presence) = &task.presence {
+            let following = done.clone().run_until_cancelled_owned(follow_presence(presence.clone(), shared.clone()));
+            registry.tasks().spawn_on(&presence.runtime, async move { following.await.unwrap_or_default() });
+        }
         registry.tasks().spawn(async move {
             task.run(ended).await;
             drop((permit, finished));
@@ -270,7 +277,32 @@ async fn until_taken<T>(
     }
 }
 
+/// Tells the registry at once when a presence was opened or has ended, also while the application's runtime is busy.
+/// This does not extend the lease: a holder whose runtime is stuck still loses its session.
+async fn follow_presence(mut presence: HeldPresence, shared: Arc<Shared>) {
+    let mut told = None;
+    while let Ok(id) = presence.id.wait_for(|id| *id != told).await.map(|id| *id) {
+        let timeout = shared.lease.lock().timeout();
+        if Instant::now() >= shared.deadline() {
+            return;
+        }
+        match presence.api.session_renew(&shared.id, id, timeout).await {
+            Ok(_) => told = id,
+            Err(error) => {
+                debug!(
+                    session = shared.id,
+                    error = chain(&error),
+                    "could not name the presence of a session; retrying"
+                );
+                tokio::time::sleep(PRESENCE_RETRY).await;
+            }
+        }
+    }
+}
+
 struct SessionTask {
+    /// Held until the session is ended, so that a release does not look like the end of the process.
+    presence: Option<HeldPresence>,
     registry: RegistryHandle,
     shared: Arc<Shared>,
 }
@@ -323,7 +355,8 @@ impl SessionTask {
             // Split the timeout across servers, so that one that hangs leaves time for the others.
             let api = self.registry.api();
             let servers = u32::try_from(api.transport.servers().len()).unwrap_or(u32::MAX);
-            let renewal = match api.session_renew(&self.shared.id, timeout / servers).await {
+            let presence = self.presence.as_ref().and_then(|presence| *presence.id.borrow());
+            let renewal = match api.session_renew(&self.shared.id, presence, timeout / servers).await {
                 Ok(Some(_)) => Renewal::Done,
                 Ok(None) => return Lost::Ended,
                 Err(error) => {

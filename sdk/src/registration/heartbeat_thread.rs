@@ -38,6 +38,10 @@ impl HeartbeatThread {
         Ok(Self { handle, busy, _end: end.drop_guard() })
     }
 
+    pub(crate) fn runtime(&self) -> Handle {
+        self.handle.clone()
+    }
+
     /// Runs a task on the thread; `tasks` counts it too.
     pub(crate) fn spawn(&self, tasks: &Tasks, task: impl Future<Output = ()> + Send + 'static) {
         let busy = self.busy.begin();

@@ -4,7 +4,7 @@
 //! registers again when the registry has lost or changed the instance. `reconcile_plan` decides what is due and is
 //! pure; `reconcile` is the task, on its own thread (`heartbeat_thread`) that also detects when the application's
 //! runtime is stuck (`runtime_watchdog`). `identity` settles ID and address. [`Registered`] is the guard; [`InFlight`]
-//! counts and measures requests. `presence` lets the registry notice the end of the process.
+//! counts and measures requests.
 
 mod environment;
 mod heartbeat_thread;
@@ -12,7 +12,6 @@ mod identity;
 mod in_flight;
 mod in_process_check;
 mod observed_state;
-mod presence;
 mod reconcile;
 mod reconcile_plan;
 mod register;
@@ -25,7 +24,6 @@ mod state;
 pub(crate) use heartbeat_thread::HeartbeatThread;
 pub use in_flight::{InFlight, InFlightRequest};
 pub use in_process_check::InProcessCheck;
-pub(crate) use presence::Presence;
 pub(crate) use register::{RegistrationContext, register};
 pub use registered::{Drain, Drained, Registered};
 pub use service::Service;

@@ -16,11 +16,11 @@ use tracing::{debug, info, warn};
 
 use super::identity::Identity;
 use super::observed_state::ObservedState;
-use super::presence::PresenceId;
 use super::reconcile_plan::{Act, ActResult, ReconcilePlan};
 use super::service::Service;
 use super::state::{Phase, RegistrationState};
 use crate::error::{Error, chain};
+use crate::registry::PresenceId;
 use crate::registry::{Api, ApiResponse, Idempotency, decode, encode};
 
 /// How often deregistering is tried.

@@ -10,7 +10,6 @@ use tokio_util::sync::CancellationToken;
 use super::heartbeat_thread::HeartbeatThread;
 use super::identity::Identity;
 use super::observed_state::{FindWatch, ObservedState};
-use super::presence::Presence;
 use super::reconcile::Reconciler;
 use super::reconcile_plan::{PlanSettings, ReconcilePlan};
 use super::registered::Registered;
@@ -19,7 +18,7 @@ use super::service::Service;
 use super::state::RegistrationState;
 use crate::error::Error;
 use crate::net::Tasks;
-use crate::registry::Api;
+use crate::registry::{Api, PresenceId};
 use crate::retry::Backoff;
 
 /// The resources that the client passes to every registration.
@@ -33,7 +32,7 @@ pub(crate) struct RegistrationContext<'a> {
     /// since a connection lives on the runtime that opened it.
     pub(crate) thread: Option<&'a HeartbeatThread>,
     /// None where connections do not end with the process.
-    pub(crate) presence: Option<&'a Presence>,
+    pub(crate) presence: Option<PresenceId>,
     /// Finds the client's watch of the registered service.
     pub(crate) find_watch: FindWatch,
     /// The node on which the instance is registered.
@@ -77,17 +76,8 @@ fn start(context: RegistrationContext<'_>, mut service: Service) -> Registered {
     let observed = ObservedState::new(context.find_watch, context.node, context.silence_max);
     let stuck_after = service.ttl.map(|ttl| service.stuck_after.unwrap_or(ttl));
     let plan = ReconcilePlan::new(settings, Instant::now());
-    let presence = context.presence.filter(|_| service.ttl.is_some()).map(|presence| {
-        let (id, task) = presence.share(context.api.clone());
-        match (task, context.thread) {
-            (Some(task), Some(thread)) => thread.spawn(context.tasks, task),
-            (Some(task), None) => context.tasks.spawn(task),
-            (None, _) => {}
-        }
-        id
-    });
-    let reconciler =
-        Reconciler::new(context.api, service, identity, state.clone(), plan, observed, presence).run(end.clone());
+    let reconciler = Reconciler::new(context.api, service, identity, state.clone(), plan, observed, context.presence)
+        .run(end.clone());
     match context.thread {
         Some(thread) => {
             thread.spawn(context.tasks, reconciler);

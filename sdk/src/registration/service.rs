@@ -27,7 +27,7 @@ use super::in_process_check::InProcessCheck;
 #[must_use]
 pub struct Service {
     pub(super) request: ServiceRequest,
-    pub(super) ttl: Option<Duration>,
+    pub(crate) ttl: Option<Duration>,
     pub(super) reap_after: Duration,
     pub(super) status: CheckStatus,
     pub(super) output: String,

@@ -1,7 +1,6 @@
 //! The state that every user of the registry shares: the API, the limit on concurrent blocking queries, and the
 //! shutdown.
 
-use std::any::Any;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,6 +8,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
 
 use super::api::Api;
+use super::presence::HeldPresence;
 use crate::error::Error;
 use crate::net::Tasks;
 use crate::retry::Backoff;
@@ -31,7 +31,13 @@ pub(crate) struct RegistrySettings {
 pub(crate) struct RegistryHandle {
     shared: Arc<Shared>,
     // Keeps the watches of the client running while one of its locks or sessions is in use.
-    _client: Option<Arc<dyn Any + Send + Sync>>,
+    client: Option<Arc<dyn Owner>>,
+}
+
+/// The client that a handle belongs to.
+pub(crate) trait Owner: Send + Sync {
+    /// Returns a share of its presence for a session; none if its sessions depend on their TTL alone.
+    fn session_presence(&self) -> Option<HeldPresence>;
 }
 
 struct Shared {
@@ -46,12 +52,17 @@ impl RegistryHandle {
     pub(crate) fn new(api: Arc<Api>, settings: RegistrySettings) -> Self {
         let follow_permits = Arc::new(Semaphore::new(settings.follow_max));
         let (tasks, shutdown) = (Tasks::default(), CancellationToken::new());
-        Self { shared: Arc::new(Shared { api, settings, follow_permits, tasks, shutdown }), _client: None }
+        Self { shared: Arc::new(Shared { api, settings, follow_permits, tasks, shutdown }), client: None }
     }
 
     /// Returns a handle that keeps `client` alive as well.
-    pub(crate) fn with_client(&self, client: Arc<dyn Any + Send + Sync>) -> Self {
-        Self { shared: Arc::clone(&self.shared), _client: Some(client) }
+    pub(crate) fn with_client(&self, client: Arc<dyn Owner>) -> Self {
+        Self { shared: Arc::clone(&self.shared), client: Some(client) }
+    }
+
+    /// See [`Owner::session_presence`].
+    pub(crate) fn session_presence(&self) -> Option<HeldPresence> {
+        self.client.as_ref()?.session_presence()
     }
 
     pub(crate) fn api(&self) -> &Arc<Api> {

@@ -3,7 +3,8 @@
 //! [`Transport`] sends one request to the best server and fails over; `server_ranking` orders the servers,
 //! `connection_limits` bounds the connections and `server_identity` tells what a server understands. [`Api`] adds
 //! what the client's settings say and decodes responses. [`RegistryHandle`] is used by locks, watches and
-//! registrations: the API, the limits and the shutdown of the client.
+//! registrations: the API, the limits and the shutdown of the client. `presence` lets the registry notice the end of
+//! the process.
 
 mod api;
 mod api_request;
@@ -12,6 +13,7 @@ mod handle;
 mod http2_detection;
 mod kv;
 mod line_stream;
+mod presence;
 mod round_trip;
 mod server_identity;
 mod server_ranking;
@@ -24,9 +26,10 @@ pub use api::Read;
 pub(crate) use api::{Api, ApiSettings, decode, encode, read_meta, response_meta};
 pub use api_request::ApiResponse;
 pub(crate) use api_request::Idempotency;
-pub(crate) use handle::{RegistryHandle, RegistrySettings};
+pub(crate) use handle::{Owner, RegistryHandle, RegistrySettings};
 pub(crate) use kv::kv_path;
 pub use kv::{KvPut, KvRemove};
 pub(crate) use line_stream::{Followed, LineStream};
+pub(crate) use presence::{HeldPresence, Presence, PresenceId};
 pub use streamed_response::StreamedResponse;
 pub use transport::{Transport, TransportSettings};

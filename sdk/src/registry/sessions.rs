@@ -24,9 +24,21 @@ impl Api {
         self.put(&target, Bytes::new()).await
     }
 
-    /// Renews a session; none when it has ended. `timeout` applies to each server.
-    pub(crate) async fn session_renew(&self, id: &str, timeout: Duration) -> Result<Option<Session>, Error> {
-        let target = self.target(&format!("/v1/session/renew/{}", escape(id)), &ReadOptions::default());
+    /// Renews a session, and sets the presence that it depends on; none when it has ended.
+    /// `timeout` applies to each server.
+    pub(crate) async fn session_renew(
+        &self,
+        id: &str,
+        presence: Option<u64>,
+        timeout: Duration,
+    ) -> Result<Option<Session>, Error> {
+        let mut path = format!("/v1/session/renew/{}", escape(id));
+        if let Some(presence) = presence {
+            // Behind a proxy, the registry could not tell the hosts apart that lose their connections together.
+            let address = self.transport.local_address().await.map(|address| address.to_string()).unwrap_or_default();
+            path = format!("{path}?presence={presence}&address={address}");
+        }
+        let target = self.target(&path, &ReadOptions::default());
         let response = self.transport.send(&Method::PUT, &target, &Bytes::new(), Idempotency::Safe, timeout).await?;
         if response.status == StatusCode::NOT_FOUND {
             return Ok(None);

@@ -1,7 +1,9 @@
 //! `/v1/session/…`: sessions, which hold locks.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
+use callboard_cluster::SessionHolder;
 use callboard_cluster::acl::Access;
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::query::ReadOptions;
@@ -14,6 +16,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::blocking_query::read;
+use crate::handlers::agent::presence;
 use crate::question::{Answer, BlockingQuery, StreamedQuery};
 use crate::reply::{Failure, Response, encode, json};
 use crate::request::{BODY_MAX, Call};
@@ -39,6 +42,7 @@ pub(crate) const ROUTES: &[Route] = &[
         path: "/v1/session/renew/",
         operations: &[put("Renew a session", |call| Box::pin(renew(call)))
             .of("session")
+            .with(&[HOLDER])
             .accepts(Body::Empty)
             .returns(schema_of::<Vec<Session>>())],
     },
@@ -64,6 +68,10 @@ pub(crate) const ROUTES: &[Route] = &[
     },
 ];
 
+const HOLDER: &[Parameter] = &[
+    parameter("presence", "Callboard: the ID from /v1/agent/presence; the session ends with that request", Value::Text),
+    parameter("address", "Callboard: the IP address of the process with that presence", Value::Text),
+];
 const LOCKS: &[Parameter] =
     &[parameter("locks", "Callboard: include the keys that each session has locked", Value::Flag)];
 
@@ -102,10 +110,27 @@ async fn destroy(call: &Call<'_>) -> Result<Response, Failure> {
 async fn renew(call: &Call<'_>) -> Result<Response, Failure> {
     let id = session_id(call)?;
     permit(call, &id)?;
-    match call.api.sessions.renew(&id).await? {
+    match call.api.sessions.renew_for(&id, holder(call)?).await? {
+        Some(session) if session.ttl().is_none() && call.params.filled("presence").is_some() => {
+            Err(Failure::BadRequest("Invalid presence: only a session with a TTL can depend on one".to_owned()))
+        }
         Some(session) => Ok(json(&[Session::of(&session)], call.pretty())),
         None => Err(Failure::NotFound(format!("Session id '{}' not found", call.rest))),
     }
+}
+
+/// The process that a renewal names by its presence. A local process has the address of the node that it asks.
+fn holder(call: &Call<'_>) -> Result<Option<SessionHolder>, Failure> {
+    let Some(presence) = presence::named(call)? else { return Ok(None) };
+    let given = call.params.filled("address").map(str::parse::<IpAddr>).transpose();
+    let given = given.map_err(|error| Failure::BadRequest(format!("Invalid address: {error}")))?;
+    let host = match given.or(call.from).filter(|address| !address.is_loopback()) {
+        Some(address) => address.to_string().into(),
+        None => {
+            call.api.cluster.registry().node(call.asked_node()).map(|node| node.address.clone()).unwrap_or_default()
+        }
+    };
+    Ok(Some(SessionHolder { presence, host }))
 }
 
 /// Checks the permission to change a session on its node. An unknown session passes.

@@ -12,7 +12,7 @@ use http::{HeaderName, HeaderValue};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::leader_memory::{HeartbeatOutcome, PresenceId};
+use crate::leader_memory::{HeartbeatOutcome, PresenceId, SessionHolder};
 use crate::membership::server_info::Health;
 
 /// The first byte of every body: the format version.
@@ -121,6 +121,8 @@ pub(crate) enum LeaderRequest {
     PresentHeartbeat { node: NodeName, id: CheckId, presence: PresenceId },
     /// Reports that the connection of a presence has ended.
     PresenceLost { presence: PresenceId },
+    /// Restarts the TTL of a session that depends on a presence.
+    PresentRenewal { id: Text, holder: SessionHolder },
 }
 
 impl LeaderRequest {
@@ -129,6 +131,7 @@ impl LeaderRequest {
     pub(crate) fn path(&self) -> &'static str {
         match self {
             LeaderRequest::PresentHeartbeat { .. } | LeaderRequest::PresenceLost { .. } => "/internal/presence",
+            LeaderRequest::PresentRenewal { .. } => "/internal/session-presence",
             _ => "/internal/errand",
         }
     }
@@ -137,6 +140,7 @@ impl LeaderRequest {
     pub(crate) fn is_repeatable(&self) -> bool {
         match self {
             LeaderRequest::RenewSession { .. }
+            | LeaderRequest::PresentRenewal { .. }
             | LeaderRequest::Heartbeat { .. }
             | LeaderRequest::PresentHeartbeat { .. }
             | LeaderRequest::PresenceLost { .. }

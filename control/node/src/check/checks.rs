@@ -22,8 +22,8 @@ use tracing::debug;
 use super::alias::Reader;
 use super::key::{Key, key_of, ttl_of};
 use super::outputs::DelayedOutputs;
-use super::presence::Presences;
 use super::scripts::Scripts;
+use crate::presence::{Dependent, Presences};
 
 /// Settings for checks on this node.
 #[derive(Debug, Clone, Copy)]
@@ -89,6 +89,7 @@ pub(super) struct Shared {
     pub(super) acl: Arc<Acl>,
     pub(super) scripts: Scripts,
     pub(super) state: Mutex<State>,
+    presences: Arc<Presences>,
     /// Wakes the watcher: the next timer may now be earlier.
     pub(super) sooner: Notify,
     /// Notified whenever a TTL starts again.
@@ -98,7 +99,8 @@ pub(super) struct Shared {
 #[derive(Default)]
 pub(super) struct State {
     pub(super) timers: TtlTimers<Key>,
-    pub(super) presences: Presences,
+    /// The checks whose timers are about to fire because their process has ended.
+    pub(super) ended: HashSet<Key>,
     pub(super) outputs: DelayedOutputs,
     /// The checks with a heartbeat or registration since the start, until the watcher has first seen this node lead.
     pub(super) heard_early: Option<HashSet<Key>>,
@@ -126,7 +128,18 @@ impl Checks {
     pub fn new(cluster: Cluster, settings: CheckSettings, acl: Arc<Acl>) -> Checks {
         let state = State { heard_early: Some(HashSet::new()), ..State::default() };
         let (scripts, state, sooner) = (Scripts::new(settings.scripts), Mutex::new(state), Notify::new());
-        Checks { shared: Arc::new(Shared { cluster, settings, acl, scripts, state, sooner, renewed: Notify::new() }) }
+        Checks {
+            shared: Arc::new(Shared {
+                cluster,
+                settings,
+                acl,
+                scripts,
+                state,
+                sooner,
+                renewed: Notify::new(),
+                presences: Arc::default(),
+            }),
+        }
     }
 
     /// Sets the checks of this node's configuration files: their scripts are run even if others are not.
@@ -175,7 +188,7 @@ impl Checks {
         for id in ids {
             if let Some(check) = registry.check(node, id.as_str()) {
                 // The registration may come from a new process, so the old presence no longer applies.
-                self.shared.state.lock().presences.bind(&key_of(check), None);
+                self.bind(&key_of(check), None);
                 self.shared.state.lock().note_heard(&key_of(check));
                 self.start_timer(check);
             }
@@ -253,7 +266,7 @@ impl Checks {
         let mut state = self.shared.state.lock();
         state.note_heard(key);
         let Some(renewal) = state.timers.renew(key, Instant::now()) else { return HeartbeatOutcome::Unknown };
-        state.presences.bind(key, presence);
+        self.bind(key, presence);
         self.shared.renewed.notify_one();
         match renewal {
             ttl_timers::Renewal::InTime => HeartbeatOutcome::InTime,
@@ -267,7 +280,22 @@ impl Checks {
 
     /// Records that the connection of a presence has ended, on the leader.
     pub fn presence_lost(&self, presence: PresenceId) {
-        self.shared.state.lock().presences.lose(presence, Instant::now());
+        self.shared.presences.lose(presence);
+    }
+
+    pub(crate) fn shared_presences(&self) -> &Arc<Presences> {
+        &self.shared.presences
+    }
+
+    pub(super) fn bind(&self, key: &Key, presence: Option<PresenceId>) {
+        self.shared.presences.bind(&Dependent::Check(key.clone()), presence);
+    }
+
+    /// Lets the TTL of a check run out now.
+    pub(crate) fn process_ended(&self, key: Key) {
+        let mut state = self.shared.state.lock();
+        state.timers.expire(&key, Instant::now());
+        state.ended.insert(key);
         self.shared.sooner.notify_one();
     }
 
@@ -311,10 +339,10 @@ impl Checks {
         self.shared.state.lock().outputs.newest(&key_of(check))
     }
 
-    /// The number of presences that checks depend on; 0 unless this node leads.
+    /// The number of presences that checks or sessions depend on; 0 unless this node leads.
     #[must_use]
     pub fn presences(&self) -> usize {
-        self.shared.state.lock().presences.len()
+        self.shared.presences.table.lock().len()
     }
 }
 

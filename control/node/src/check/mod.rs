@@ -3,7 +3,7 @@
 //! A change of status and the first output of a failing check are written at once, another change of the output is
 //! delayed, and a result that changes nothing never reaches the log. `watcher` follows the registry and starts and stops
 //! probes; `owner` decides which node runs a check, `scripts` which scripts a node runs; `alias` evaluates alias checks;
-//! `outputs` holds delayed outputs. TTL timers and `presence` exist in the leader's memory; heartbeats that arrive at
+//! `outputs` holds delayed outputs. TTL timers exist in the leader's memory; heartbeats that arrive at
 //! other nodes are forwarded.
 
 mod alias;
@@ -12,7 +12,6 @@ mod key;
 mod last_heartbeat;
 mod outputs;
 mod owner;
-mod presence;
 mod scripts;
 mod watcher;
 

@@ -12,8 +12,8 @@ use std::time::{Duration, Instant};
 use callboard::check::schedule::Reap;
 use callboard::check::{Context, Runner, Verdict, ttl};
 use callboard_cluster::Error;
+use callboard_cluster::ttl_timers::sleep_until;
 use callboard_proto::definition::Probe;
-use callboard_proto::text::Text;
 use callboard_proto::{Check, CheckDefinition, CheckStatus};
 use callboard_registry::{CheckChange, Command, Missing, Prune, Refusal, Registry, Topic};
 use tokio::sync::mpsc;
@@ -23,7 +23,6 @@ use tracing::{info, warn};
 use super::alias::alias_status;
 use super::checks::Checks;
 use super::key::{Key, key_of, ttl_of};
-use super::presence::{Loss, Presences};
 use super::{last_heartbeat, owner};
 use crate::host::child_process::TOKEN_VARIABLES;
 
@@ -81,8 +80,6 @@ pub async fn watch_with(checks: Checks, file: Option<PathBuf>, stop: Cancellatio
                 if leads {
                     watcher.apply_changes(&stop).await;
                     watcher.start_timers(silence.take().filter(|_| cluster.status().is_only_voter()).unwrap_or_default());
-                } else {
-                    watcher.checks.shared.state.lock().presences = Presences::default();
                 }
             }
             changed = members.changed() => match changed {
@@ -90,13 +87,6 @@ pub async fn watch_with(checks: Checks, file: Option<PathBuf>, stop: Cancellatio
                 Err(_) => return,
             },
         }
-    }
-}
-
-async fn sleep_until(next: Option<Instant>) {
-    match next {
-        Some(next) => tokio::time::sleep_until(next.into()).await,
-        None => std::future::pending().await,
     }
 }
 
@@ -249,35 +239,26 @@ impl Watcher {
         self.aliases.remove(&key);
         self.runners.remove(&key);
         self.reaps.remove(&key);
+        self.checks.bind(&key, None);
         let mut state = self.checks.shared.state.lock();
         state.timers.remove(&key);
-        state.presences.bind(&key, None);
         state.outputs.remove(&key);
         state.qualities.remove(&key);
     }
 
     fn next_due(&self) -> Option<Instant> {
         let state = self.checks.shared.state.lock();
-        [state.timers.next(), state.presences.next(), state.outputs.next()].into_iter().flatten().min()
+        [state.timers.next(), state.outputs.next()].into_iter().flatten().min()
     }
 
     /// Writes expired TTL checks and delayed outputs. Timers count only once they were `restarted` for the present leadership:
     /// until then, heartbeats went to another node.
     async fn write_due(&mut self, restarted: bool) {
-        let now = Instant::now();
         let leads = restarted && self.checks.shared.cluster.is_leader();
         let registry = self.checks.shared.cluster.registry();
         let (ended, fired, outputs) = {
-            let mut state = self.checks.shared.state.lock();
-            let ended = match state.presences.due(now, |key| host_of(&registry, key)) {
-                Loss::Ended(checks) => checks,
-                Loss::Widespread(hosts) => {
-                    warn!(hosts, "processes on several hosts lost their connections at once; their TTLs decide");
-                    HashSet::new()
-                }
-            };
-            ended.iter().for_each(|key| state.timers.expire(key, now));
-            (ended, state.timers.due(now), state.outputs.due(now))
+            let (mut state, now) = (self.checks.shared.state.lock(), Instant::now());
+            (std::mem::take(&mut state.ended), state.timers.due(now), state.outputs.due(now))
         };
         let status_of =
             |key: &Key| registry.check(&key.0, key.1.as_str()).map(|check| (check.status, check.output.clone()));
@@ -349,15 +330,6 @@ impl Watcher {
                 Command::DeregisterInstance { node, id: instance, prune: Prune::EmptyNode, missing: Missing::Ignore };
             report(self.checks.shared.cluster.propose(command).await.map(|_| ()));
         }
-    }
-}
-
-/// The address of a check's instance, or else of its node.
-fn host_of(registry: &Registry, (node, id): &Key) -> Option<Text> {
-    let instance = registry.instance(node, registry.check(node, id.as_str())?.instance.as_str());
-    match instance.filter(|instance| !instance.address.is_empty()) {
-        Some(instance) => Some(instance.address.clone()),
-        None => Some(registry.node(node)?.address.clone()),
     }
 }
 

@@ -1,6 +1,6 @@
 //! `/v1/agent/presence`: a response that stays open while its process lives. When the client's side ends it, the leader is told.
 //!
-//! It needs no permission: only a heartbeat, which needs one, makes a check depend on it.
+//! It needs no permission: only a heartbeat or a renewal, which need one, make a check or a session depend on it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,10 +21,12 @@ use crate::route_schema::{Body, Parameter, Value, parameter};
 
 pub(crate) const ROUTES: &[Route] = &[Route {
     path: "/v1/agent/presence",
-    operations: &[get("Hold a presence, whose end makes TTL checks critical", |call| ready(open(call)))
-        .local()
-        .returns(Body::Media(MEDIA_TYPE))
-        .extension()],
+    operations: &[get("Hold a presence, whose end makes TTL checks critical and ends sessions", |call| {
+        ready(open(call))
+    })
+    .local()
+    .returns(Body::Media(MEDIA_TYPE))
+    .extension()],
 }];
 
 /// The parameter of a heartbeat that names a presence.
@@ -39,8 +41,8 @@ const HEADER: HeaderName = HeaderName::from_static("x-callboard-presence");
 /// to reach the leader too.
 const REPORT_MAX: Duration = Duration::from_secs(1);
 
-/// The presence that a heartbeat names.
-pub(super) fn named(call: &Call<'_>) -> Result<Option<PresenceId>, Failure> {
+/// The presence that a heartbeat or a renewal names.
+pub(crate) fn named(call: &Call<'_>) -> Result<Option<PresenceId>, Failure> {
     let invalid = |_| Failure::BadRequest("Invalid presence: it must be an ID from /v1/agent/presence".to_owned());
     call.params.filled(PARAMETER).map(|id| id.parse().map(PresenceId).map_err(invalid)).transpose()
 }

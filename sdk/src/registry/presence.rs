@@ -1,4 +1,4 @@
-//! The presence of a process: one open request to a control node, for all its registrations.
+//! The presence of a process: one open request to a control node, for all its registrations and sessions.
 //!
 //! Heartbeats carry the presence's ID. When the request ends with the process, the registry does not wait for the TTLs.
 //! A process that is still alive has a short grace period to send a heartbeat without the ID of the ended presence.
@@ -7,12 +7,13 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout};
 use tracing::debug;
 
+use super::api::Api;
 use crate::error::chain;
-use crate::registry::Api;
 
 /// A control node sends a line every ten seconds.
 const SILENCE_MAX: Duration = Duration::from_secs(25);
@@ -21,15 +22,23 @@ const RETRY: Duration = Duration::from_secs(1);
 const RETRY_REFUSED: Duration = Duration::from_secs(60);
 
 /// The ID of the presence that is open.
-pub(super) type PresenceId = watch::Receiver<Option<u64>>;
+pub(crate) type PresenceId = watch::Receiver<Option<u64>>;
 
-/// The presence of a client, held while it has registrations.
+/// The presence of a client, held while it has registrations or sessions.
 #[derive(Default)]
 pub(crate) struct Presence(Mutex<Weak<watch::Sender<Option<u64>>>>);
 
+/// A share of a client's presence, with the runtime and the connections that heartbeats use.
+#[derive(Clone)]
+pub(crate) struct HeldPresence {
+    pub(crate) id: PresenceId,
+    pub(crate) api: Arc<Api>,
+    pub(crate) runtime: Handle,
+}
+
 impl Presence {
-    /// Returns the ID for one more registration, and for the first one the task that holds the presence.
-    pub(super) fn share(&self, api: Arc<Api>) -> (PresenceId, Option<impl Future<Output = ()> + use<>>) {
+    /// Returns the ID for one more registration or session, and for the first one the task that holds the presence.
+    pub(crate) fn share(&self, api: Arc<Api>) -> (PresenceId, Option<impl Future<Output = ()> + use<>>) {
         let mut running = self.0.lock();
         if let Some(sender) = running.upgrade() {
             let id = sender.subscribe();

@@ -1,16 +1,11 @@
-//! Which TTL checks depend on which presence, and what the loss of one means. Pure: time is an argument.
-//!
-//! A presence is an open request of a process, at any node. Each heartbeat names the one that its check depends on from then
-//! on, or none. The leader keeps this in memory, and a new leader learns it from the next heartbeats.
-//! `control/docs/presence.md` has the cases.
+//! What depends on which presence, and what the loss of one means. Pure: time is an argument.
 
 use std::collections::{HashMap, HashSet};
 use std::time::{Duration, Instant};
 
 use callboard_cluster::PresenceId;
 use callboard_proto::text::Text;
-
-use super::key::Key;
+use callboard_proto::{CheckId, NodeName};
 
 /// How long a process that lost its presence has for a heartbeat.
 const GRACE: Duration = Duration::from_millis(400);
@@ -19,70 +14,79 @@ const STALL: Duration = Duration::from_millis(250);
 /// When this many hosts lose a presence together, something between them and the registry has failed.
 const MANY_HOSTS: usize = 3;
 
-/// The presences that checks depend on.
+/// A row that ends or fails with a presence.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub(crate) enum Dependent {
+    /// A TTL check, by the folded name of its node and its id.
+    Check((NodeName, CheckId)),
+    /// A session, by its id.
+    Session(Text),
+}
+
+/// The presences that something depends on.
 #[derive(Default)]
-pub(super) struct Presences {
-    by_check: HashMap<Key, PresenceId>,
-    checks: HashMap<PresenceId, HashSet<Key>>,
+pub(crate) struct Table {
+    by_dependent: HashMap<Dependent, PresenceId>,
+    dependents: HashMap<PresenceId, HashSet<Dependent>>,
     /// When the grace period of each lost presence ends.
     lost: HashMap<PresenceId, Instant>,
 }
 
 /// The result of expired grace periods.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Loss {
-    /// The processes of these checks have ended.
-    Ended(HashSet<Key>),
+pub(crate) enum Loss {
+    /// The processes of these dependents have ended.
+    Ended(HashSet<Dependent>),
     /// This many hosts are affected at once; the TTLs decide.
     Widespread(usize),
 }
 
-impl Presences {
-    /// Sets the presence that a check depends on.
-    pub(super) fn bind(&mut self, key: &Key, presence: Option<PresenceId>) {
-        if self.by_check.get(key).copied() == presence {
+impl Table {
+    /// Sets the presence that a check or session depends on.
+    pub(crate) fn bind(&mut self, key: &Dependent, presence: Option<PresenceId>) {
+        if self.by_dependent.get(key).copied() == presence {
             return;
         }
-        if let Some(before) = self.by_check.remove(key)
-            && let Some(checks) = self.checks.get_mut(&before)
+        if let Some(before) = self.by_dependent.remove(key)
+            && let Some(dependents) = self.dependents.get_mut(&before)
         {
-            checks.remove(key);
-            if checks.is_empty() {
+            dependents.remove(key);
+            if dependents.is_empty() {
                 self.remove(before);
             }
         }
         if let Some(presence) = presence {
-            self.by_check.insert(key.clone(), presence);
-            self.checks.entry(presence).or_default().insert(key.clone());
+            self.by_dependent.insert(key.clone(), presence);
+            self.dependents.entry(presence).or_default().insert(key.clone());
         }
     }
 
-    /// Starts the grace period of a presence, if a check depends on it.
-    pub(super) fn lose(&mut self, presence: PresenceId, now: Instant) {
-        if self.checks.contains_key(&presence) {
+    /// Starts the grace period of a presence, if something depends on it.
+    pub(crate) fn lose(&mut self, presence: PresenceId, now: Instant) {
+        if self.dependents.contains_key(&presence) {
             self.lost.entry(presence).or_insert(now + GRACE);
         }
     }
 
     /// The number of presences.
-    pub(super) fn len(&self) -> usize {
-        self.checks.len()
+    pub(crate) fn len(&self) -> usize {
+        self.dependents.len()
     }
 
     /// When the next grace period ends.
-    pub(super) fn next(&self) -> Option<Instant> {
+    pub(crate) fn next(&self) -> Option<Instant> {
         self.lost.values().min().copied()
     }
 
-    /// Ends the grace periods that are over. `host_of` returns the address of a check's process.
-    pub(super) fn due(&mut self, now: Instant, host_of: impl Fn(&Key) -> Option<Text>) -> Loss {
+    /// Ends the grace periods that are over. `host_of` returns the address of a dependent's process.
+    pub(crate) fn due(&mut self, now: Instant, host_of: impl Fn(&Dependent) -> Option<Text>) -> Loss {
         self.lost.values_mut().filter(|end| **end + STALL < now).for_each(|end| *end = now + GRACE);
         let due: Vec<PresenceId> = self.lost.iter().filter(|(_, end)| **end <= now).map(|(id, _)| *id).collect();
         if due.is_empty() {
             return Loss::Ended(HashSet::new());
         }
         // A process is on one host, whatever addresses it registers.
-        let host = |presence| self.checks.get(presence)?.iter().filter_map(&host_of).min();
+        let host = |presence| self.dependents.get(presence)?.iter().filter_map(&host_of).min();
         let hosts = self.lost.keys().filter_map(host).collect::<HashSet<_>>().len();
         if hosts >= MANY_HOSTS {
             for presence in std::mem::take(&mut self.lost).into_keys() {
@@ -93,30 +97,28 @@ impl Presences {
         Loss::Ended(due.into_iter().flat_map(|presence| self.remove(presence)).collect())
     }
 
-    /// Forgets a presence, and returns its checks.
-    fn remove(&mut self, presence: PresenceId) -> HashSet<Key> {
+    /// Forgets a presence, and returns its dependents.
+    fn remove(&mut self, presence: PresenceId) -> HashSet<Dependent> {
         self.lost.remove(&presence);
-        let checks = self.checks.remove(&presence).unwrap_or_default();
-        for key in &checks {
-            self.by_check.remove(key);
+        let dependents = self.dependents.remove(&presence).unwrap_or_default();
+        for key in &dependents {
+            self.by_dependent.remove(key);
         }
-        checks
+        dependents
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use callboard_proto::{CheckId, NodeName};
-
     use super::*;
 
-    fn key(host: u64, check: u64) -> Key {
-        (NodeName::parse(&format!("h{host}")).unwrap(), CheckId::parse(&format!("c{check}")).unwrap())
+    fn key(host: u64, check: u64) -> Dependent {
+        Dependent::Session(format!("{host}/{check}").into())
     }
 
     /// Checks with their presences, all lost at the returned time.
-    fn lost(checks: &[(Key, u64)]) -> (Presences, Instant) {
-        let (mut presences, now) = (Presences::default(), Instant::now());
+    fn lost(checks: &[(Dependent, u64)]) -> (Table, Instant) {
+        let (mut presences, now) = (Table::default(), Instant::now());
         for (key, presence) in checks {
             presences.bind(key, Some(PresenceId(*presence)));
             presences.lose(PresenceId(*presence), now);
@@ -124,8 +126,11 @@ mod tests {
         (presences, now)
     }
 
-    fn due(presences: &mut Presences, now: Instant) -> Loss {
-        presences.due(now, |key| Some(key.0.as_str().into()))
+    fn due(presences: &mut Table, now: Instant) -> Loss {
+        presences.due(now, |key| match key {
+            Dependent::Session(id) => Some(id[..1].into()),
+            Dependent::Check(_) => None,
+        })
     }
 
     #[test]
@@ -136,7 +141,7 @@ mod tests {
         presences.bind(&keys[0], Some(PresenceId(7)));
         assert_eq!(due(&mut presences, now + GRACE / 2), Loss::Ended([].into()));
         assert_eq!(due(&mut presences, now + GRACE), Loss::Ended(keys.into()));
-        assert!(presences.by_check.is_empty() && presences.checks.is_empty() && presences.next().is_none());
+        assert!(presences.by_dependent.is_empty() && presences.dependents.is_empty() && presences.next().is_none());
     }
 
     #[test]
