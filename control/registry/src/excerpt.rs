@@ -48,28 +48,39 @@ impl Registry {
     /// The nodes whose rows an agent needs: its own, and those that its alias checks follow.
     #[must_use]
     pub fn nodes_for_agent(&self, own: &NodeName) -> BTreeSet<NodeName> {
-        let followed = self.checks_on(own).filter_map(|check| match &check.definition.as_deref()?.probe {
-            Probe::Alias { node, .. } if !node.is_none() => Some(node.folded()),
-            _ => None,
-        });
-        followed.chain([own.folded()]).collect()
+        self.checks_by_instance(own).filter_map(|check| followed_node(check)).chain([own.folded()]).collect()
     }
 
     /// The rows that the agent of a node needs. Only tokens are included whose secrets it knows, by their hashes, or that its
     /// alias checks read with.
     #[must_use]
     pub fn excerpt(&self, own: &NodeName, secrets: &[SecretHash]) -> Excerpt {
-        let mut excerpt = Excerpt::default();
-        for name in self.nodes_for_agent(own) {
-            excerpt.nodes.extend(self.node(&name).cloned());
+        let nodes = self.nodes_for_agent(own);
+        let mut excerpt = self.excerpt_frame(own, &nodes, self.checks_by_instance(own), secrets);
+        for name in nodes {
             let registered = self.instances_on(&name).filter_map(|instance| self.registration(&name, &instance.id));
             excerpt.instances.extend(registered.map(|instance| (name.clone(), instance.clone())));
-            let shown = |row: &DecisionRow| row.registered.as_ref().and(self.instances.get(&row.key())).cloned();
-            excerpt.decisions.extend(self.decisions_on(&name).map(|row| (row.clone(), shown(row))));
             excerpt.checks.extend(self.checks_on(&name).cloned());
         }
+        excerpt
+    }
+
+    /// An excerpt without instances and checks. `readers` includes the agent's checks that read with a token.
+    pub(crate) fn excerpt_frame<'a>(
+        &self,
+        own: &NodeName,
+        nodes: &BTreeSet<NodeName>,
+        readers: impl Iterator<Item = &'a Arc<Check>>,
+        secrets: &[SecretHash],
+    ) -> Excerpt {
+        let mut excerpt = Excerpt::default();
+        for name in nodes {
+            excerpt.nodes.extend(self.node(name).cloned());
+            let shown = |row: &DecisionRow| row.registered.as_ref().and(self.instances.get(&row.key())).cloned();
+            excerpt.decisions.extend(self.decisions_on(name).map(|row| (row.clone(), shown(row))));
+        }
         excerpt.coordinates.extend(self.coordinates.rows.get(&own.folded()).cloned());
-        let readers = self.checks_on(own).filter_map(|check| self.acl_token(check.reader()));
+        let readers = readers.filter_map(|check| self.acl_token(check.reader()));
         let tokens: BTreeMap<&Text, &Arc<TokenRow>> = secrets
             .iter()
             .filter_map(|secret| self.acl_token_of(secret))
@@ -90,6 +101,14 @@ impl Registry {
         };
         excerpt.tokens = tokens.values().map(without_method).collect();
         excerpt
+    }
+}
+
+/// The folded name of the node that an alias check names.
+pub(crate) fn followed_node(check: &Check) -> Option<NodeName> {
+    match &check.definition.as_deref()?.probe {
+        Probe::Alias { node, .. } if !node.is_none() => Some(node.folded()),
+        _ => None,
     }
 }
 

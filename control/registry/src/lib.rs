@@ -17,6 +17,7 @@ mod connect;
 mod coordinate;
 mod decision;
 mod excerpt;
+mod excerpt_changes;
 mod invariants;
 mod kv;
 mod mesh;
@@ -46,6 +47,7 @@ pub use command::{
 };
 pub use config_entry::CHAIN_KINDS;
 pub use excerpt::Excerpt;
+pub use excerpt_changes::{ExcerptChanges, ExcerptVersion};
 pub use query::Resolved;
 pub use row_change::{CheckChange, RowChange};
 pub use session::SessionChange;

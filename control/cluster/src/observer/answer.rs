@@ -1,13 +1,12 @@
 //! A server's response to a client agent that asks for its excerpt of the registry.
 
-use std::hash::Hasher as _;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use callboard_consensus::Peer;
 use callboard_proto::NodeName;
 use callboard_registry::{AclTopic, Topic};
 use tokio::time::Instant;
-use twox_hash::XxHash3_64;
 
 use super::message::{ExcerptRequest, ExcerptResponse, Seen};
 use crate::handle::Cluster;
@@ -22,35 +21,44 @@ pub(crate) async fn answer(
     node: &NodeName,
     request: ExcerptRequest,
 ) -> Result<Vec<u8>, RequestError> {
-    let ExcerptRequest { tokens, seen, wait } = request;
+    let ExcerptRequest { tokens, seen, wait, version } = request;
     let deadline = Instant::now() + wait.min(WAIT_MAX);
     if !cluster.forwarder.catches_up(seen.log_index).await {
         return Err(RequestError::Retry("this server is behind the one that the agent asked before".to_owned()));
     }
     let acl = [AclTopic::Tokens, AclTopic::Policies, AclTopic::Roles].map(Topic::Acl);
     let mut leadership = cluster.forwarder.raft.subscribe_leadership();
+    let mut nodes = BTreeSet::from([node.folded()]);
     loop {
-        let nodes = cluster.registry().nodes_for_agent(node).into_iter().map(Topic::Node);
-        let mut changes = cluster.hub().subscribe(&nodes.chain(acl.clone()).collect::<Vec<_>>());
+        let topics: Vec<_> = nodes.iter().cloned().map(Topic::Node).chain(acl.clone()).collect();
+        let mut subscription = cluster.hub().subscribe(&topics);
         leadership.borrow_and_update();
         let status = cluster.status();
         let (known, silence) = cluster.forwarder.last_contact();
         let leader = status.leader.as_ref().filter(|_| known).map_or(0, |leader| leader.id);
-        let rows = encode(&cluster.registry().excerpt(node, &tokens));
-        let mut hasher = XxHash3_64::new();
-        hasher.write(&rows);
-        // 0 stands for no excerpt.
-        let digest = hasher.finish().max(1);
+        let registry = cluster.registry();
+        let (changes, needed) = registry.excerpt_changes(node, &tokens, version.unwrap_or_default());
+        // 0 stands for no excerpt. A new term may have another history, with other rows at the same indexes.
+        let digest = changes.digest().wrapping_add(status.term).max(1);
         let now = Seen { log_index: status.applied, digest, term: status.term, leader };
         let is_news = (digest, now.term, leader) != (seen.digest, seen.term, seen.leader);
         if is_news || Instant::now() >= deadline {
             let voter = |peer: &Peer| InitialVoter { id: peer.id, address: cluster.address_of(peer) };
             let voters = status.voters.iter().map(voter).collect();
-            let rows = (digest != seen.digest).then_some(rows);
-            return Ok(encode(&ExcerptResponse { seen: now, voters, silence, rows }));
+            let (rows, changes) = match version {
+                _ if digest == seen.digest => (None, None),
+                Some(_) if now.term == seen.term => (None, Some(changes)),
+                _ => (Some(encode(&registry.excerpt(node, &tokens))), None),
+            };
+            return Ok(encode(&ExcerptResponse { seen: now, voters, silence, rows, changes }));
+        }
+        drop((registry, changes));
+        if needed != nodes {
+            nodes = needed;
+            continue;
         }
         tokio::select! {
-            () = changes.changed() => {}
+            () = subscription.changed() => {}
             changed = leadership.changed() => if changed.is_err() {
                 return Err(RequestError::Retry("this server is stopping".to_owned()));
             },

@@ -144,25 +144,34 @@ impl Feed {
         tokens.extend(cluster.shared.tokens.hashes());
         let known = self.latest.lock().seen;
         let seen = Seen { log_index: known.log_index.max(log_index), ..known };
-        let request = encode(&ExcerptRequest { tokens, seen, wait });
+        let rows = (seen.digest != 0).then(|| cluster.registry().excerpt_version());
+        let request = encode(&ExcerptRequest { tokens, seen, wait, version: rows });
         let client = &cluster.forwarder.client;
         let body = client.ask(server, "/internal/excerpt", None, request, wait + ANSWER_MAX).await;
         let body = body.map_err(|error| error.to_string())?;
         let body = decode::<Result<Vec<u8>, RequestError>>(&body)?.map_err(|error| error.to_string())?;
-        let response: ExcerptResponse = postcard::from_bytes(&body).map_err(|error| error.to_string())?;
+        let response: ExcerptResponse =
+            postcard::from_bytes(&[&body[..], &[0]].concat()).map_err(|error| error.to_string())?;
         self.take(cluster, response, version)
     }
 
     /// Applies a response, unless a newer one arrived first.
     fn take(&self, cluster: &Cluster, response: ExcerptResponse, tokens: u64) -> Result<(), String> {
-        let ExcerptResponse { seen, voters, silence, rows } = response;
+        let ExcerptResponse { seen, voters, silence, rows, changes } = response;
         let (mut latest, mut is_news) = (self.latest.lock(), false);
         if seen.log_index < latest.seen.log_index || tokens < latest.tokens {
             return Ok(());
         }
-        if let Some(rows) = rows {
-            let excerpt = Excerpt::decode(rows).map_err(|error| error.to_string())?;
-            let registry = Registry::from(excerpt);
+        let registry = match (rows, changes) {
+            (Some(rows), _) => Some(Registry::from(Excerpt::decode(rows).map_err(|error| error.to_string())?)),
+            (None, Some(changes)) if seen.digest != latest.seen.digest => {
+                // If the changes do not fit, the next request asks for all rows.
+                latest.seen.digest = 0;
+                cluster.registry().with_excerpt_changes(changes)
+            }
+            (None, _) => None,
+        };
+        if let Some(registry) = registry {
             let guarded = registry.acl_policy(MANAGEMENT).is_some();
             is_news = self.guarded.swap(guarded, Ordering::AcqRel) != guarded;
             cluster.registry.store(Arc::new(registry));

@@ -1,8 +1,12 @@
 //! The messages by which a client agent keeps its excerpt of the registry current.
+//!
+//! Earlier releases ignore the last field of each message and do not send it. A reader appends a zero byte, which stands
+//! for `None`.
 
 use std::time::Duration;
 
 use callboard_proto::acl::rows::SecretHash;
+use callboard_registry::{ExcerptChanges, ExcerptVersion};
 use serde::{Deserialize, Serialize};
 
 use crate::rpc::InitialVoter;
@@ -15,6 +19,8 @@ pub(crate) struct ExcerptRequest {
     pub(super) tokens: Vec<SecretHash>,
     pub(super) seen: Seen,
     pub(super) wait: Duration,
+    /// The rows that the response may leave out.
+    pub(super) version: Option<ExcerptVersion>,
 }
 
 /// The state that a client agent already has.
@@ -38,4 +44,6 @@ pub(crate) struct ExcerptResponse {
     pub(super) silence: Duration,
     /// The encoded rows; `None` if the agent has them.
     pub(super) rows: Option<Vec<u8>>,
+    /// In place of `rows`, if the request named a version.
+    pub(super) changes: Option<ExcerptChanges>,
 }

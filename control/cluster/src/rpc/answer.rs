@@ -171,7 +171,7 @@ async fn answer(cluster: &Cluster, handlers: &RpcHandlers, caller: &Caller, requ
             Ok(encode(&cluster.promise_bootstrap(voters)))
         }
         "/internal/excerpt" => {
-            let request = decode(&body).map_err(malformed)?;
+            let request = decode(&[&body[..], &[0]].concat()).map_err(malformed)?;
             let name = agent.unwrap_or_default().name;
             let members = cluster.members();
             let member = members.get(&name).filter(|member| !member.info.is_server());

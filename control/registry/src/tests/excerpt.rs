@@ -35,4 +35,34 @@ proptest! {
             before = excerpt;
         }
     }
+
+    #[test]
+    fn changes_lead_to_the_rows_of_a_whole_excerpt(history in history(), step in 1usize..5) {
+        let (mut registry, mut part, own) = (Registry::default(), Registry::default(), node_name(0));
+        for commands in history.chunks(step) {
+            for command in commands {
+                registry.apply(command.clone(), &mut ChangedTopics::default());
+            }
+            let (changes, nodes) = registry.excerpt_changes(&own, &SECRETS, part.excerpt_version());
+            prop_assert_eq!(nodes, registry.nodes_for_agent(&own));
+            part = part.with_excerpt_changes(changes).expect("the agent followed this history");
+            prop_assert_eq!(part.verify(), Ok(()));
+            prop_assert_eq!(part.excerpt(&own, &SECRETS), registry.excerpt(&own, &SECRETS));
+        }
+    }
+
+    #[test]
+    fn changes_of_an_earlier_state_are_exact_or_refused(history in history(), cut: prop::sample::Index) {
+        let (mut registry, own) = (Registry::default(), node_name(0));
+        let mut states = Vec::new();
+        for command in history {
+            registry.apply(command, &mut ChangedTopics::default());
+            states.push(registry.clone());
+        }
+        let (part, restored) = (Registry::from(registry.excerpt(&own, &SECRETS)), cut.get(&states));
+        let (changes, _) = restored.excerpt_changes(&own, &SECRETS, part.excerpt_version());
+        if let Some(part) = part.with_excerpt_changes(changes) {
+            prop_assert_eq!(part.excerpt(&own, &SECRETS), restored.excerpt(&own, &SECRETS));
+        }
+    }
 }
