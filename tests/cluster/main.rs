@@ -7,6 +7,7 @@
 //! | `leader_failure` | leaders that hang, lose their disk or their quorum, or are stopped |
 //! | `durability`, `linear` | acknowledged writes are kept, in one order |
 //! | `client_agent`, `local_state`, `owners` | reads at a client agent; the services of a host |
+//! | `dead_instances`, `full_host` | TTLs at bad moments; draining a host whose disk is full |
 //! | `decisions` | an operator's drain, maintenance and weight |
 //! | `events`, `coordinates` | user events and network coordinates |
 //! | `node_port`, `readable_secrets` | the RPC port; the secrets of tokens |
@@ -14,10 +15,12 @@
 
 mod client_agent;
 mod coordinates;
+mod dead_instances;
 mod decisions;
 mod default_ports;
 mod durability;
 mod events;
+mod full_host;
 mod identity;
 mod leader_failure;
 mod linear;

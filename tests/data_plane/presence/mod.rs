@@ -6,3 +6,4 @@
 mod fleet;
 mod proxy;
 mod requests;
+mod sessions;

@@ -4,7 +4,7 @@
 //! endpoint; `http2` many of them on one connection; `sessions` locks; `transactions` and `snapshots` what their names say;
 //! `entries_and_events` config entries, slots, events and proxies; `consul_clients` what other programs rely on;
 //! `every_route` the types, headers and defaults that clients expect on all routes; `metrics`, `health_checks` and
-//! `troubleshooting` their documentation.
+//! `troubleshooting` their documentation; `mistakes` misspelt fields and unknown datacenters.
 
 mod blocking;
 mod change_streams;
@@ -14,6 +14,7 @@ mod every_route;
 mod health_checks;
 mod http2;
 mod metrics;
+mod mistakes;
 mod recent_changes;
 mod server;
 mod sessions;

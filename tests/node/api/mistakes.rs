@@ -1,0 +1,174 @@
+//! Requests with a misspelt field or for another datacenter, on every route of the API description.
+
+use callboard_tests::description;
+use callboard_tests::http::{Http, Reply};
+use callboard_tests::member::{LONG, Member, bootstrapped, text, wait_for_leader};
+use callboard_tests::node::{MANAGEMENT, Node};
+use callboard_tests::wait;
+use serde_json::{Value, json};
+
+const IGNORED: &str = "X-Callboard-Ignored";
+const ID: &str = "00000000-0000-4000-8000-0000000000aa";
+
+/// A node with access control, a key, and an external node with two services.
+fn world() -> (Node, Http) {
+    let node = Node::dev_with(&[
+        "-hcl",
+        &format!("acl {{ enabled = true tokens {{ initial_management = \"{MANAGEMENT}\" }} }}"),
+    ]);
+    let http = node.http.with_token(MANAGEMENT);
+    fill(&http);
+    (node, http)
+}
+
+fn fill(http: &Http) {
+    let _ = http.put("/v1/kv/kept", "x").ok();
+    for name in ["mail", "web"] {
+        let check = json!({"CheckID": name, "Name": name, "ServiceID": name});
+        let row = json!({"Node": "outside", "Address": "192.0.2.1", "Service": {"Service": name}, "Check": check});
+        http.put_json("/v1/catalog/register", &row);
+    }
+}
+
+fn data(http: &Http) -> [Value; 3] {
+    ["/v1/kv/?recurse", "/v1/catalog/node/outside", "/v1/health/node/outside"].map(|path| http.get(path).ok().json())
+}
+
+fn send(http: &Http, method: &str, path: &str, body: &Value) -> Reply {
+    let body = if body.is_null() { String::new() } else { body.to_string() };
+    http.request(method, path, body.as_bytes()).unwrap_or_else(|error| panic!("{method} {path}: {error}"))
+}
+
+/// Every operation: its method, its path with an argument, and its description. The one that stops the node is last.
+fn operations(http: &Http) -> Vec<(String, String, Value)> {
+    let mut all = Vec::new();
+    for (path, operations) in description::paths(http, Some(MANAGEMENT)) {
+        let path = match path.split_once('{') {
+            Some((start @ "/v1/acl/templated-policy/preview/", _)) => format!("{start}builtin/dns"),
+            Some((start @ "/v1/agent/token/", _)) => format!("{start}default"),
+            Some((start @ "/v1/agent/join/", _)) => format!("{start}127.0.0.1:0"),
+            Some((start, _)) => format!("{start}{ID}"),
+            None if path.ends_with("/intentions/exact") => format!("{path}?source=a&destination=b"),
+            None => path,
+        };
+        for (method, operation) in operations.as_object().expect("a path has operations") {
+            all.push((method.to_uppercase(), path.clone(), operation.clone()));
+        }
+    }
+    all.sort_by_key(|(_, path, _)| path == "/v1/agent/leave");
+    all
+}
+
+#[test]
+fn every_write_refuses_or_names_a_misspelt_field() {
+    let (_node, http) = world();
+    let (before, mut wrong, mut free) = (data(&http), Vec::new(), Vec::new());
+    for (method, path, operation) in operations(&http).into_iter().filter(|(method, ..)| method != "GET") {
+        assert_eq!(data(&http), before, "before {method} {path}");
+        let content = &operation["requestBody"]["content"];
+        if content.is_object() && content["application/json"].is_null() {
+            free.push(path.replace(ID, ""));
+            continue;
+        }
+        let body = match path.as_str() {
+            "/v1/txn" => json!([{"KV": {"Verb": "delete-tree", "Misspelt": "x"}}]),
+            "/v1/catalog/deregister" => json!({"Node": "outside", "Misspelt": "x"}),
+            "/v1/config" => json!({"Kind": "service-defaults", "Name": "web", "Misspelt": "x"}),
+            _ => json!({"Misspelt": "x"}),
+        };
+        let reply = send(&http, &method, &path, &body);
+        let is_refused = reply.status == 400 && reply.text().contains("Misspelt");
+        if !is_refused && reply.header(IGNORED) != Some("Misspelt") {
+            wrong.push(format!("{method} {path}: {} {}", reply.status, reply.text()));
+        }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    assert_eq!(free, ["/v1/event/fire/", "/v1/kv/", "/v1/snapshot"], "the bodies that have no fields");
+}
+
+#[test]
+fn every_route_that_consul_forwards_refuses_an_unknown_datacenter() {
+    const LOCAL: [&str; 6] = [
+        "/v1/agent/",
+        "/v1/catalog/datacenters",
+        "/v1/coordinate/datacenters",
+        "/v1/event/list",
+        "/v1/openapi.json",
+        "/v1/operator/keyring",
+    ];
+    let (_node, http) = world();
+    let (before, mut wrong) = (data(&http), Vec::new());
+    for query in ["dc=dc2", "datacenter=dc2", "dc=dc1&dc=dc2"] {
+        for (method, path, _) in operations(&http) {
+            // These do not end, or end the node.
+            if ["/v1/agent/monitor", "/v1/agent/metrics/stream", "/v1/agent/leave"].contains(&path.as_str()) {
+                continue;
+            }
+            let is_local = LOCAL.iter().any(|start| path.starts_with(start)) && !path.contains("/connect/ca/")
+                || !path.starts_with("/v1/");
+            let target = format!("{path}{}{query}", if path.contains('?') { '&' } else { '?' });
+            let reply = send(&http, &method, &target, &Value::Null);
+            if is_local == (reply.status == 500 && reply.text() == "No path to datacenter") {
+                wrong.push(format!("{method} {target}: {}", reply.status));
+            }
+        }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    assert_eq!(data(&http), before);
+}
+
+#[test]
+fn mistakes_widen_no_deletion_and_others_are_named_also_at_a_client_agent() {
+    let dir = tempfile::tempdir().expect("creating a temporary directory succeeds");
+    let (server, agent) = (bootstrapped("server", dir.path()), Member::start("agent", dir.path(), &[]));
+    agent.join(&server);
+    wait_for_leader(&agent);
+    fill(&server.http);
+    let before = data(&server.http);
+    for http in [server.http, agent.http] {
+        for (method, path, body, name) in [
+            ("PUT", "/v1/txn", json!([{"KV": {"Verb": "delete-tree", "Prefix": "scratch/"}}]), "Prefix"),
+            ("PUT", "/v1/txn", json!([{"KVS": {}}, {"KV": {"Verb": "delete", "Key": "kept"}}]), "KVS"),
+            (
+                "PUT",
+                "/v1/txn",
+                json!([{"Node": {"Verb": "delete", "Node": {"Node": "outside", "ServiceID": "web"}}}]),
+                "ServiceID",
+            ),
+            ("PUT", "/v1/catalog/deregister", json!({"Node": "outside", "ServiceName": "mail"}), "ServiceName"),
+            ("PUT", "/v1/catalog/deregister", json!({"Node": "outside", "Service": {"ID": "mail"}}), "Service"),
+            ("PUT", "/v1/catalog/deregister", json!({"Node": "outside", "PeerName": "far"}), "PeerName"),
+            ("DELETE", "/v1/kv/?recurse&prefix=scratch/", Value::Null, "prefix"),
+            ("DELETE", "/v1/kv/?recurse", json!({"Key": "scratch/"}), "Key"),
+            ("PUT", "/v1/decisions/maintenance/outside?service=mail", Value::Null, "service"),
+        ] {
+            let reply = send(&http, method, path, &body);
+            assert!(reply.status == 400 && reply.text().contains(name), "{path} {body}: {}", reply.text());
+        }
+        assert_eq!(data(&http), before);
+        let check = json!({"Name": "c", "Definition": {"Intervall": "1s"}});
+        let row = json!({"Node": "n", "Address": "192.0.2.2", "Service": {"Service": "s", "Tag": ["a"]}, "Check": check, "a,\r\nü": 1});
+        let reply = http.put_json("/v1/catalog/register?cass=1", &row);
+        assert_eq!(reply.header(IGNORED), Some("?cass, Service.Tag, a%2C%0D%0A%C3%BC, Check.Definition.Intervall"));
+    }
+    wait::until_true("the warning", LONG, || server.process.stderr().contains("Service.Tag"));
+}
+
+#[test]
+fn rows_are_accepted_as_clients_read_and_send_them() {
+    let (_node, http) = world();
+    let entry = &http.get("/v1/health/service/web?slots").ok().json()[0];
+    let id = text(&http.put("/v1/session/create", "").ok().json()["ID"]);
+    let session = &http.get(&format!("/v1/session/info/{id}")).ok().json()[0];
+    let operations = json!([
+        {"Node": {"Verb": "cas", "Node": entry["Node"]}},
+        {"Service": {"Verb": "cas", "Node": "outside", "Service": entry["Service"]}},
+        {"Check": {"Verb": "cas", "Check": entry["Checks"][0]}},
+        {"Session": {"Verb": "delete", "Session": session}},
+        {"KV": {"Verb": "get", "Key": "kept", "Namespace": "", "Partition": "default"}},
+    ]);
+    let removal = json!({"node": "outside", "serviceid": "web", "Address": "", "WriteRequest": {"Token": "t"}});
+    for (path, body) in [("/v1/txn", operations), ("/v1/catalog/deregister", removal)] {
+        assert_eq!(http.put_json(path, &body).header(IGNORED), None, "{path}");
+    }
+}
