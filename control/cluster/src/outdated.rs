@@ -39,10 +39,11 @@ impl Cluster {
     /// Checks that neither the sender nor this node lacks entries that it stated to keep. Stops this node if it does.
     pub(crate) fn check_data(&self, parties: &Parties) -> Result<(), String> {
         // A node with a damaged log knows what it lacks, and does not vote.
-        let is_repairing = self.is_repairing();
+        // One that has taken the leader's history may have stated more of its former one.
+        let is_excused = self.is_repairing() || self.forwarder.raft.has_discarded_history();
         // The status may lag behind what this node has just acknowledged.
         let own = self.forwarder.raft.last_index();
-        if !is_repairing && is_outdated(own, parties.receiver_kept) {
+        if !is_excused && is_outdated(own, parties.receiver_kept) {
             let reason = format!(
                 "the data directory ends at log entry {own}, but this server has already acknowledged entry {}; it was \
                  probably restored from a copy. The next start joins the cluster as a new server",

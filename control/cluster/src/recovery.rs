@@ -4,7 +4,9 @@
 //! effect.
 
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
+use callboard_consensus::folder::{Cursor, Folder};
 use callboard_consensus::{Error, Options, Peer, Raft};
 use serde::Deserialize;
 use tracing::warn;
@@ -34,10 +36,12 @@ enum Row {
 /// # Errors
 /// When the file is wrong, with the reason. Nothing was changed.
 pub(crate) async fn recover(options: &Options, machine: RegistryMachine) -> Result<(), Error> {
-    let Some(path) = options.data_dir.as_deref().map(|folder| folder.join(FILE)) else { return Ok(()) };
-    let text = match std::fs::read_to_string(&path) {
+    let simulated = options.folder.as_deref();
+    let Some(folder) = simulated.map(Folder::path).or(options.data_dir.as_deref()) else { return Ok(()) };
+    let path = folder.join(FILE);
+    let text = match read(simulated, &path) {
         Ok(text) => text,
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(()),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         Err(error) => return Err(refused(&path, &error.to_string())),
     };
     let choose = {
@@ -47,7 +51,21 @@ pub(crate) async fn recover(options: &Options, machine: RegistryMachine) -> Resu
     let voters = Raft::recover(options.clone(), machine, choose).await?;
     let servers: Vec<&str> = voters.iter().map(|voter| voter.address.as_str()).collect();
     warn!(servers = servers.join(", "), "recovered the cluster with the servers of raft/peers.json");
-    std::fs::remove_file(&path).map_err(|error| refused(&path, &format!("deleting the file failed: {error}")))
+    delete(simulated, &path).map_err(|error| refused(&path, &format!("deleting the file failed: {error}")))
+}
+
+fn read(simulated: Option<&dyn Folder>, path: &Path) -> io::Result<String> {
+    let Some(folder) = simulated else { return fs::read_to_string(path) };
+    io::read_to_string(Cursor { file: folder.open(FILE)?, offset: 0 })
+}
+
+/// Deletes the file durably: after a power failure it would replace the voters a second time.
+fn delete(simulated: Option<&dyn Folder>, path: &Path) -> io::Result<()> {
+    if let Some(folder) = simulated {
+        return folder.remove(FILE).and_then(|()| folder.sync());
+    }
+    fs::remove_file(path)?;
+    path.parent().map_or(Ok(()), |parent| fs::File::open(parent)?.sync_all())
 }
 
 fn refused(path: &Path, reason: &str) -> Error {

@@ -8,7 +8,7 @@ use crate::checkpoint::{Checkpoint, Incoming, Snapshot};
 use crate::codec::encode;
 use crate::error::Error;
 use crate::folder::unblock;
-use crate::state::Engine;
+use crate::fork::ForkCheck;
 use crate::types::Vote;
 
 /// The length of one piece of a checkpoint.
@@ -58,14 +58,14 @@ impl CheckpointReader {
 
 /// A checkpoint being received. Dropping it abandons the transfer and removes the received bytes.
 pub struct CheckpointReceiver {
-    engine: Engine,
+    forks: ForkCheck,
     vote: Vote,
     incoming: Incoming,
 }
 
 impl CheckpointReceiver {
-    pub(crate) fn new(engine: Engine, vote: Vote, incoming: Incoming) -> Self {
-        Self { engine, vote, incoming }
+    pub(crate) fn new(forks: ForkCheck, vote: Vote, incoming: Incoming) -> Self {
+        Self { forks, vote, incoming }
     }
 
     /// Adds the next bytes, in order.
@@ -83,9 +83,10 @@ impl CheckpointReceiver {
     /// # Errors
     /// When bytes are missing or damaged; the old state is then kept. When the engine has stopped.
     pub async fn finish(self) -> Result<Vec<u8>, Error> {
-        let Self { engine, vote, incoming } = self;
+        let Self { forks, vote, incoming } = self;
         let verified = unblock(incoming.folder(), move || incoming.finish()).await;
         let (meta, snapshot, _guard) = verified.flatten().map_err(Error::ReceiveCheckpoint)?;
+        let engine = forks.admit(vote, meta.last_log_id)?;
         let installed = engine.install_full_snapshot(vote, Snapshot { meta, snapshot }).await;
         encode(&installed.map_err(|fatal| Error::Fatal { reason: fatal.to_string() })?)
     }

@@ -51,6 +51,15 @@ pub enum Error {
     /// This node cannot become leader until its damaged log has been repaired. Nothing changed.
     #[error("this node is repairing its log")]
     Repairing,
+    /// The sender's log contradicts the committed entries of this node. The message had no effect on the log.
+    #[error("this node has another history than the sender")]
+    OtherHistory,
+    /// A checkpoint may not have reached another node.
+    #[error("sending a checkpoint: {reason}")]
+    SendCheckpoint {
+        /// The reason.
+        reason: String,
+    },
     /// The log is intact, but the state refuses an entry. Most likely a newer release wrote it. Nothing was changed.
     #[error("the log in {path} is intact but cannot be applied")]
     ApplyLog {

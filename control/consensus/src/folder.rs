@@ -24,6 +24,10 @@ pub trait Folder: Debug + Send + Sync + 'static {
     fn remove(&self, name: &str) -> io::Result<()>;
     /// Makes the directory entries durable.
     fn sync(&self) -> io::Result<()>;
+    /// The free space of the disk in bytes, if it is known.
+    fn free_bytes(&self) -> Option<u64> {
+        None
+    }
     /// `None` if calls block, and therefore need a thread. Otherwise they return at once, and the caller waits for this
     /// simulated latency before its next operation.
     fn latency(&self) -> Option<Duration> {
@@ -78,6 +82,10 @@ impl Folder for SystemFolder {
     fn sync(&self) -> io::Result<()> {
         fs::File::open(&self.0)?.sync_all()
     }
+
+    fn free_bytes(&self) -> Option<u64> {
+        rustix::fs::statvfs(&self.0).ok().map(|disk| disk.f_bavail.saturating_mul(disk.f_frsize))
+    }
 }
 
 impl File for fs::File {
@@ -103,9 +111,12 @@ impl File for fs::File {
 }
 
 /// Reads or writes a file sequentially. Several cursors may use one file at once.
-pub(crate) struct Cursor {
-    pub(crate) file: Arc<dyn File>,
-    pub(crate) offset: u64,
+#[derive(Debug)]
+pub struct Cursor {
+    /// The file.
+    pub file: Arc<dyn File>,
+    /// The position of the next byte.
+    pub offset: u64,
 }
 
 impl io::Read for Cursor {

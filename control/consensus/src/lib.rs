@@ -16,7 +16,10 @@
 //! | [`offline`] | converts or truncates the log of a stopped node |
 //! | `abstention` | when a restarted or damaged node must not vote |
 //! | `timers` | heartbeats and election timeouts, only while they are needed |
-//! | `recover` | new members for a cluster that lost its majority |
+//! | `recover`, `era` | new members for a cluster that lost its majority |
+//! | `fork`, `engine_slot` | discards a history that contradicts the leader's |
+//! | `divergence` | replaces a state that differs from the leader's |
+//! | `compaction` | frees the space of the log at a start |
 //! | `observer` | a node that keeps no log |
 //! | `published_status` | publishes the status to subscribers |
 //! | `quorum` | whether a leader is in contact with a quorum |
@@ -31,9 +34,14 @@ pub mod bugs;
 mod checkpoint;
 mod checkpoint_transfer;
 mod codec;
+mod compaction;
 mod data_dir;
+mod divergence;
+mod engine_slot;
+mod era;
 mod error;
 pub mod folder;
+mod fork;
 #[cfg(feature = "testing")]
 pub mod fuzz;
 mod log;

@@ -42,6 +42,14 @@ pub trait Machine: Send + Sync + 'static {
     /// # Errors
     /// When the bytes cannot be read or decoded; the old state is then unchanged.
     fn restore(&mut self, from: &mut dyn Read) -> io::Result<()>;
+
+    /// Returns to the state before the first entry.
+    ///
+    /// # Errors
+    /// When the machine cannot do that. The node then stops, and is empty at its next start.
+    fn clear(&mut self) -> io::Result<()> {
+        Err(io::Error::new(io::ErrorKind::Unsupported, "the state cannot be cleared while the node runs"))
+    }
 }
 
 /// A state without content.

@@ -14,49 +14,55 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until};
 use tracing::{debug, error};
 
+use crate::abstention::Abstention;
 use crate::checkpoint::CheckpointStore;
+use crate::engine_slot::EngineSlot;
 use crate::error::Error;
 use crate::options::Options;
 use crate::published_status::PublishedStatus;
 use crate::quorum::{QuorumContact, leads_others};
-use crate::state::{Applied, Engine};
+use crate::state::Applied;
 use crate::status::{Role, Status};
+use crate::timers::{self, QuietUntil};
 
 /// Takes checkpoints, one at a time.
 #[derive(Clone)]
 pub(crate) struct Checkpointer {
-    engine: Engine,
+    engine: Arc<EngineSlot>,
     one: Arc<Mutex<()>>,
 }
 
 impl Checkpointer {
-    pub(crate) fn new(engine: Engine) -> Self {
+    pub(crate) fn new(engine: Arc<EngineSlot>) -> Self {
         Self { engine, one: Arc::default() }
     }
 
     /// Writes a checkpoint of the current state and informs the engine, which may then purge the log.
     pub(crate) async fn take(&self) -> Result<(), Error> {
         let _one = self.one.lock().await;
+        let engine = self.engine.get();
         let stopped = |fatal: openraft::errors::Fatal<_>| Error::Fatal { reason: fatal.to_string() };
-        let builder = self.engine.with_state_machine(|state| {
+        let builder = engine.with_state_machine(|state| {
             let builder = state.freeze();
             Box::pin(async move { builder })
         });
         let mut builder = builder.await.map_err(stopped)?;
         let snapshot = builder.build_snapshot().await.map_err(Error::WriteCheckpoint)?;
         // The engine stops permanently when its own attempt to build a checkpoint fails, so it is given a finished one.
-        let announce = self.engine.with_state_machine(move |state| {
+        let announce = engine.with_state_machine(move |state| {
             state.announce(snapshot);
             Box::pin(async {})
         });
         announce.await.map_err(stopped)?;
-        self.engine.trigger().snapshot().await.map_err(stopped)
+        engine.trigger().snapshot().await.map_err(stopped)
     }
 }
 
 /// The state of the maintenance task.
 pub(crate) struct Maintenance {
-    pub(crate) engine: Engine,
+    pub(crate) engine: Arc<EngineSlot>,
+    pub(crate) abstention: Arc<Abstention>,
+    pub(crate) quiet: QuietUntil,
     pub(crate) checkpointer: Checkpointer,
     pub(crate) options: Arc<Options>,
     pub(crate) checkpoints: Arc<CheckpointStore>,
@@ -74,7 +80,7 @@ struct Progress {
     /// The applied log bytes when the last checkpoint began. Entries replayed at a restart count, because a checkpoint
     /// would save their replay.
     marked_bytes: u64,
-    /// After a failure, the next attempt waits until this many entries have been applied.
+    /// After a failure, the next attempt waits until this many entries have been applied, or is due by bytes.
     not_before: u64,
     /// Why the last checkpoint failed, if it did.
     failure: Option<String>,
@@ -85,7 +91,34 @@ struct Progress {
 impl Maintenance {
     /// Runs until the engine stops or every handle has been dropped.
     pub(crate) async fn run(mut self) {
-        let mut metrics = self.engine.metrics();
+        let mut discarding = self.engine.discarding.subscribe();
+        loop {
+            let (abstention, applied) = (Arc::clone(&self.abstention), Arc::clone(&self.applied));
+            let may_lead = move || !abstention.is_repairing() && !*applied.diverged.borrow();
+            let timers = timers::run(self.engine.get(), Arc::clone(&self.options), self.quiet.clone(), may_lead);
+            let timers = tokio::spawn(timers);
+            let discards = tokio::select! {
+                () = self.follow_engine() => false,
+                _ = discarding.wait_for(|discarding| *discarding) => true,
+            };
+            // The timer task's handle would keep the engine running.
+            timers.abort();
+            if !discards {
+                return;
+            }
+            let _no_checkpoint = self.checkpointer.one.lock().await;
+            if let Err(error) = self.engine.discard_history().await {
+                let (last, fatal) = (self.published.status.borrow().clone(), Some(chain(&error)));
+                let status = Status { role: Role::Stopped, ready: false, fatal, ..last };
+                self.report(&status);
+                self.published.publish(status);
+                return;
+            }
+        }
+    }
+
+    async fn follow_engine(&mut self) {
+        let mut metrics = self.engine.get().metrics();
         let mut progress = Progress::default();
         // The engine's lease is the longest election timeout. Responses that are late by less than one more lease are
         // usual on a busy machine, and the lease already refuses writes and reads meanwhile.
@@ -150,7 +183,7 @@ impl Maintenance {
         // Up to the older of two checkpoints, because the newest may turn out to be damaged.
         if let Some(upto) = self.checkpoints.purge_upto()
             && upto > progress.purged_upto
-            && self.engine.trigger().purge_log(upto).await.is_ok()
+            && self.engine.get().trigger().purge_log(upto).await.is_ok()
         {
             debug!(upto, "purging log");
             progress.purged_upto = upto;
@@ -158,8 +191,10 @@ impl Maintenance {
         let entries = (applied + 1).saturating_sub(covered);
         let bytes = self.applied.bytes.load(Ordering::Relaxed);
         let since = bytes.saturating_sub(progress.marked_bytes);
-        let due = self.options.checkpoint_due(entries, since, self.checkpoints.newest_len());
-        if due && progress.running.is_none() && applied >= progress.not_before {
+        let last_bytes = self.checkpoints.newest_len();
+        let due = self.options.checkpoint_due(entries, since, last_bytes) && !*self.applied.diverged.borrow();
+        let may_try = applied >= progress.not_before || since >= self.options.log_bytes_max(last_bytes);
+        if due && may_try && progress.running.is_none() {
             debug!(applied, entries, bytes = since, "taking a checkpoint");
             progress.marked_bytes = bytes;
             // Until the engine has recorded this checkpoint, `covered` lags behind and would trigger another.

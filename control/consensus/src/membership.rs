@@ -34,7 +34,7 @@ impl Raft {
     pub async fn add_learner(&self, peer: Peer) -> Result<(), Error> {
         let _turn = self.turn().await?;
         let node = BasicNode::new(&peer.address);
-        let added = self.shared.engine.add_learner(peer.id, node, true).await;
+        let added = self.engine().add_learner(peer.id, node, true).await;
         added.map(|_| ()).map_err(|error| self.refused(error))
     }
 
@@ -45,7 +45,7 @@ impl Raft {
     pub async fn admit(&self, peer: Peer) -> Result<(), Error> {
         let _turn = self.turn().await?;
         let node = BasicNode::new(&peer.address);
-        let added = self.shared.engine.add_learner(peer.id, node, false).await;
+        let added = self.engine().add_learner(peer.id, node, false).await;
         added.map(|_| ()).map_err(|error| self.refused(error))
     }
 
@@ -73,7 +73,7 @@ impl Raft {
     /// When this node does not lead, the other change takes longer than five seconds, or no voter would remain.
     pub async fn remove(&self, id: u64) -> Result<(), Error> {
         let ids = BTreeSet::from([id]);
-        let engine = &self.shared.engine;
+        let engine = self.engine();
         let (_turn, members) = self.turn().await?;
         let is_voter = members.voter_ids().any(|voter| voter == id);
         let change = if is_voter { ChangeMembers::RemoveVoters(ids) } else { ChangeMembers::RemoveNodes(ids) };
@@ -90,7 +90,7 @@ impl Raft {
 
     async fn change(&self, change: ChangeMembers<u64, BasicNode>) -> Result<(), Error> {
         let _turn = self.turn().await?;
-        let changed = self.shared.engine.change_membership(change, false).await;
+        let changed = self.engine().change_membership(change, false).await;
         changed.map(|_| ()).map_err(|error| self.refused(error))
     }
 
@@ -103,7 +103,7 @@ impl Raft {
         if members.get_joint_config().len() == 1 {
             return Ok(());
         }
-        let changed = self.shared.engine.change_membership(ChangeMembers::AddVoterIds(BTreeSet::new()), false).await;
+        let changed = self.engine().change_membership(ChangeMembers::AddVoterIds(BTreeSet::new()), false).await;
         changed.map(|_| ()).map_err(|error| self.refused(error))
     }
 
@@ -112,8 +112,8 @@ impl Raft {
     async fn turn(&self) -> Result<(MutexGuard<'_, ()>, openraft::Membership<u64, BasicNode>), Error> {
         let turn = tokio::time::timeout(CHANGE_WAIT_MAX, self.shared.changing.lock()).await;
         let turn = turn.map_err(|_| Error::Membership { reason: "another change is under way".to_owned() })?;
-        let members =
-            self.shared.engine.with_raft_state(|state| state.membership_state.effective().membership().clone());
+        let engine = self.engine();
+        let members = engine.with_raft_state(|state| state.membership_state.effective().membership().clone());
         let members = members.await.map_err(|fatal| self.stopped(&fatal))?;
         members.get_node(&self.node_id()).ok_or(Error::NotLeader { leader: None })?;
         Ok((turn, members))

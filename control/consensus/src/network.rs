@@ -24,6 +24,7 @@ use crate::transport::{Rpc, Transport, Unreachable};
 use crate::types::{Types, Vote};
 
 /// Creates a client for each peer.
+#[derive(Clone)]
 pub(crate) struct Network {
     pub(crate) transport: Option<Arc<dyn Transport>>,
     /// How long a follower may take to store entries. The engine's limit is less than a heartbeat interval, which a busy

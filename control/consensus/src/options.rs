@@ -88,6 +88,8 @@ impl Default for Options {
 
 /// A checkpoint is due after this many times `checkpoint_every` entries, whatever its size.
 const STRETCH_MAX: u64 = 16;
+/// A checkpoint of a small state is due after this many segments of log.
+const CHECKPOINT_SEGMENTS: u64 = 2;
 
 impl Options {
     /// The settings for a slow network. Heartbeats keep their interval, because they also show whether a member is healthy.
@@ -101,11 +103,17 @@ impl Options {
     ///
     /// The entry count bounds the replay time. The byte rule bounds disk writes: a state that is much larger than the
     /// log written since is not rewritten, so checkpoints at most double the written bytes. From 16 times the entry
-    /// count on, replay time takes precedence.
+    /// count on, replay time takes precedence. Long entries make a checkpoint due before their count does.
     #[must_use]
     pub fn checkpoint_due(&self, entries: u64, log_bytes: u64, last_bytes: u64) -> bool {
         let every = self.checkpoint_every.max(1);
-        entries >= every && (log_bytes >= last_bytes || entries >= every.saturating_mul(STRETCH_MAX))
+        log_bytes >= self.log_bytes_max(last_bytes)
+            || entries >= every && (log_bytes >= last_bytes || entries >= every.saturating_mul(STRETCH_MAX))
+    }
+
+    /// The bytes of entries after which a checkpoint is due, given the length of the last one.
+    pub(crate) fn log_bytes_max(&self, last_bytes: u64) -> u64 {
+        self.segment_bytes.saturating_mul(CHECKPOINT_SEGMENTS).max(last_bytes)
     }
 }
 
@@ -116,11 +124,19 @@ mod tests {
     #[test]
     fn a_checkpoint_is_due_by_count_unless_the_state_outweighs_the_log() {
         let options = Options { checkpoint_every: 100, ..Options::default() };
-        assert!(!options.checkpoint_due(99, u64::MAX, 0));
+        assert!(!options.checkpoint_due(99, 1 << 20, 0));
         assert!(options.checkpoint_due(100, 50, 0));
         assert!(options.checkpoint_due(100, 50, 50));
         assert!(!options.checkpoint_due(100, 50, 51));
         assert!(!options.checkpoint_due(1599, 50, 51));
         assert!(options.checkpoint_due(1600, 50, 51));
+    }
+
+    #[test]
+    fn a_checkpoint_is_due_by_bytes_unless_the_state_outweighs_the_log() {
+        let options = Options::default();
+        assert!(options.checkpoint_due(10, 16 << 20, 0));
+        assert!(!options.checkpoint_due(10, 1000 << 20, 1 << 30));
+        assert!(options.checkpoint_due(10, 1 << 30, 1 << 30));
     }
 }

@@ -25,14 +25,17 @@ use crate::checkpoint::CheckpointStore;
 use crate::checkpoint_transfer::CheckpointReceiver;
 use crate::codec::{decode, encode};
 use crate::data_dir::DataDir;
+use crate::engine_slot::EngineSlot;
+use crate::era;
 use crate::error::Error;
 use crate::folder::unblock;
+use crate::fork::ForkCheck;
 use crate::log::LogStore;
 use crate::maintenance::Checkpointer;
 use crate::options::Options;
 use crate::published_status::PublishedStatus;
 use crate::quorum::leads_others;
-use crate::state::Engine;
+use crate::state::{Applied, Engine};
 use crate::status::{Follower, Leadership, Peer, Role, Status};
 use crate::timers::QuietUntil;
 use crate::transport::Rpc;
@@ -70,13 +73,16 @@ pub struct Raft {
 }
 
 pub(crate) struct Shared {
-    pub(crate) engine: Engine,
+    pub(crate) node_id: u64,
+    pub(crate) engine: Arc<EngineSlot>,
+    pub(crate) forks: ForkCheck,
+    pub(crate) applied: Arc<Applied>,
     pub(crate) log: LogStore,
     pub(crate) checkpoints: Arc<CheckpointStore>,
     pub(crate) options: Arc<Options>,
     pub(crate) status: watch::Receiver<Status>,
     pub(crate) changes: watch::Receiver<Status>,
-    pub(crate) abstention: Abstention,
+    pub(crate) abstention: Arc<Abstention>,
     /// Locked during a change of the members.
     pub(crate) changing: tokio::sync::Mutex<()>,
     pub(crate) quiet: QuietUntil,
@@ -102,7 +108,11 @@ impl Raft {
     /// This node's identity.
     #[must_use]
     pub fn node_id(&self) -> u64 {
-        *self.shared.engine.node_id()
+        self.shared.node_id
+    }
+
+    pub(crate) fn engine(&self) -> Engine {
+        self.shared.engine.get()
     }
 
     /// Makes bytes durable on a quorum, applies them, and returns the machine's response and the index of the entry.
@@ -161,7 +171,7 @@ impl Raft {
         data: Data,
         term: Option<u64>,
     ) -> Result<ClientWriteResponse<Types>, RaftError<Types, ClientWriteError<Types>>> {
-        let engine = &self.shared.engine;
+        let engine = self.engine();
         let Some(term) = term else { return engine.client_write(data).await };
         let (responder, written) = ProgressResponder::complete_only();
         let leader = LeaderId { term, node_id: self.node_id() };
@@ -184,7 +194,7 @@ impl Raft {
             Barrier::Lease => LinearizerOption::new(None, true),
             Barrier::Quorum => ReadPolicy::ReadIndex.into(),
         };
-        match self.shared.engine.ensure_linearizable(option).await {
+        match self.engine().ensure_linearizable(option).await {
             Ok(read) => Ok(read.index()),
             Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(to))) => Err(not_leader(to)),
             Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(_))) => Err(Error::NoQuorum),
@@ -193,9 +203,12 @@ impl Raft {
     }
 
     /// The last entry that this node has both applied and stored, 0 without a data directory. The entry cannot be
-    /// truncated later: applied entries are never removed from the end of a log.
+    /// truncated later: only a recovery removes applied entries, and during one this is 0.
     #[must_use]
     pub fn kept_index(&self) -> u64 {
+        if self.is_recovering() {
+            return 0;
+        }
         self.shared.status.borrow().applied.min(self.shared.log.last_durable())
     }
 
@@ -250,6 +263,24 @@ impl Raft {
         self.shared.abstention.is_repairing()
     }
 
+    /// Whether this node has applied no entry since a recovery. Its history may still be replaced by the leader's.
+    #[must_use]
+    pub fn is_recovering(&self) -> bool {
+        era::is_recovering(&self.engine().metrics().borrow_watched())
+    }
+
+    /// Whether this process has replaced its history with the leader's, which may be shorter.
+    #[must_use]
+    pub fn has_discarded_history(&self) -> bool {
+        self.shared.engine.has_discarded.load(Ordering::Acquire)
+    }
+
+    /// Whether the state is known to differ from the leader's, and has not been replaced yet.
+    #[must_use]
+    pub fn is_diverged(&self) -> bool {
+        *self.shared.applied.diverged.borrow()
+    }
+
     /// Subscribes to changes of the leader only.
     #[must_use]
     pub fn subscribe_leadership(&self) -> watch::Receiver<Leadership> {
@@ -266,7 +297,7 @@ impl Raft {
     /// the first response.
     #[must_use]
     pub fn quorum_silence(&self) -> Option<Duration> {
-        let metrics = self.shared.engine.metrics();
+        let metrics = self.engine().metrics();
         let metrics = metrics.borrow_watched();
         match leads_others(&metrics) {
             Some((_, answered)) => answered.map(|answered| answered.elapsed()),
@@ -278,7 +309,7 @@ impl Raft {
     /// member, so it can be read but not subscribed to.
     #[must_use]
     pub fn followers(&self) -> Vec<Follower> {
-        Follower::read_all(&self.shared.engine.metrics().borrow_watched())
+        Follower::read_all(&self.engine().metrics().borrow_watched())
     }
 
     /// Takes a checkpoint and returns the index of the last entry that it covers, once it is durable.
@@ -303,7 +334,7 @@ impl Raft {
     /// # Errors
     /// When this node is not among them, or is already a member of a cluster.
     pub async fn initialize(&self, voters: &[Peer]) -> Result<(), Error> {
-        match self.shared.engine.initialize(nodes(voters)).await {
+        match self.engine().initialize(nodes(voters)).await {
             Ok(()) => Ok(()),
             Err(RaftError::APIError(error)) => Err(Error::Membership { reason: error.to_string() }),
             Err(RaftError::Fatal(fatal)) => Err(self.stopped(&fatal)),
@@ -315,7 +346,7 @@ impl Raft {
     /// # Errors
     /// When the node stopped.
     pub async fn transfer_leader(&self, to: u64) -> Result<(), Error> {
-        self.shared.engine.trigger().transfer_leader(to).await.map_err(|fatal| self.stopped(&fatal))
+        self.engine().trigger().transfer_leader(to).await.map_err(|fatal| self.stopped(&fatal))
     }
 
     /// Handles a message that another node's [`crate::Transport::call`] sent.
@@ -323,29 +354,34 @@ impl Raft {
     /// # Errors
     /// When the message cannot be decoded, or this node has stopped.
     pub async fn answer(&self, rpc: Rpc, body: &[u8]) -> Result<Vec<u8>, Error> {
-        let engine = &self.shared.engine;
         match rpc {
             Rpc::Append | Rpc::Heartbeat => encode(&self.append(decode(body)?).await?),
             Rpc::Vote | Rpc::PreVote => encode(&self.vote(rpc, decode(body)?).await?),
-            Rpc::TransferLeader if self.is_repairing() => Err(Error::Repairing),
+            Rpc::TransferLeader if self.is_repairing() || self.is_diverged() => Err(Error::Repairing),
             Rpc::TransferLeader => {
                 // The lease is given up, so the election timeout counts from now on.
                 self.shared.quiet.extend(Duration::ZERO);
-                let answer = engine.handle_transfer_leader(decode(body)?).await;
+                let answer = self.engine().handle_transfer_leader(decode(body)?).await;
                 encode(&answer.map_err(|fatal| self.stopped(&fatal))?)
             }
         }
     }
 
-    async fn append(&self, request: AppendEntriesRequest<Types>) -> Result<AppendEntriesResponse<Types>, Error> {
-        let Shared { engine, abstention, quiet, log, .. } = &*self.shared;
+    async fn append(&self, mut request: AppendEntriesRequest<Types>) -> Result<AppendEntriesResponse<Types>, Error> {
+        let Shared { forks, abstention, quiet, log, .. } = &*self.shared;
         // A leader of an earlier release may skip entries that it has purged, and the engine would store the rest.
         let expected = request.prev_log_id.next_index();
         if let Some(first) = request.entries.first().map(|entry| entry.log_id.index).filter(|first| *first != expected)
         {
             return Err(Error::Malformed { reason: format!("entry {first} in the place of entry {expected}") });
         }
+        let named = request.entries.iter().map(|entry| entry.log_id).chain(request.prev_log_id);
+        let engine = forks.admit(request.vote, named.chain(request.leader_commit))?;
         let repairs = abstention.is_repaired_by(&request);
+        // See `divergence`. A node that has discarded its history can apply the log from its beginning.
+        if self.is_diverged() && engine.metrics().borrow_watched().last_applied.is_some() {
+            request.leader_commit = None;
+        }
         let answer = engine.append_entries(request).await.map_err(|error| self.failed(error))?;
         if !matches!(answer, AppendEntriesResponse::HigherVote(_)) {
             quiet.extend(self.lease());
@@ -353,7 +389,6 @@ impl Raft {
         if repairs && answer.is_success() {
             log.repaired(true).await.map_err(|error| Error::Fatal { reason: error.to_string() })?;
             if abstention.end_repair() {
-                engine.runtime_config().elect(true);
                 info!("the log has been repaired; this server votes again");
             }
         }
@@ -361,7 +396,7 @@ impl Raft {
     }
 
     async fn vote(&self, rpc: Rpc, request: VoteRequest<Types>) -> Result<VoteResponse<Types>, Error> {
-        let Shared { engine, abstention, log, .. } = &*self.shared;
+        let (Shared { abstention, log, .. }, engine) = (&*self.shared, self.engine());
         if !abstention.may_vote(request.leadership_transfer) {
             return Ok(VoteResponse::new(log.vote().unwrap_or(Vote::new(0, self.node_id())), log.last(), false));
         }
@@ -377,13 +412,12 @@ impl Raft {
     pub fn receive_checkpoint(&self, head: &[u8], total: u64) -> Result<CheckpointReceiver, Error> {
         let vote: Vote = decode(head)?;
         let incoming = self.shared.checkpoints.receive(total).map_err(Error::ReceiveCheckpoint)?;
-        Ok(CheckpointReceiver::new(self.shared.engine.clone(), vote, incoming))
+        Ok(CheckpointReceiver::new(self.shared.forks.clone(), vote, incoming))
     }
 
     /// Stops the node. When this returns, acknowledged writes are on disk and the data directory is unlocked.
     pub async fn shutdown(&self) {
-        // An error means that the engine has already stopped.
-        let _ = self.shared.engine.shutdown().await;
+        self.shared.engine.shutdown().await;
         if let Some(observer) = &self.shared.observer {
             observer.stop();
         }

@@ -2,7 +2,8 @@
 //! that still has the log.
 //!
 //! Without a majority, nothing tells which of the last log entries were acknowledged, so all of them count. The result is a
-//! checkpoint of the whole state with the new members, as if a leader had sent it.
+//! checkpoint of the whole state with the new members, as if a leader had sent it. The survivors then elect a leader in
+//! a new `era`, and those with another history take the leader's (`fork`).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -10,13 +11,14 @@ use std::sync::Arc;
 use openraft::storage::RaftLogStorage as _;
 use openraft::{LogIdOptionExt as _, RaftSnapshotBuilder as _};
 
+use crate::era;
 use crate::error::Error;
 use crate::machine::Machine;
 use crate::options::Options;
 use crate::raft::{Raft, nodes};
-use crate::start::{Opened, open, replay_to};
+use crate::start::{Opened, catch_up, open, replay_to};
 use crate::status::Peer;
-use crate::types::Membership;
+use crate::types::{Membership, Vote};
 
 impl Raft {
     /// Replaces the members of the cluster in a data directory that no process uses. `choose` receives the identity of
@@ -31,12 +33,12 @@ impl Raft {
         machine: impl Machine,
         choose: impl FnOnce(u64, &[Peer]) -> Result<Vec<Peer>, String> + Send,
     ) -> Result<Vec<Peer>, Error> {
-        if options.data_dir.is_none() {
+        if options.data_dir.is_none() && options.folder.is_none() {
             return Err(Error::Recovery { reason: "there is not a data directory".to_owned() });
         }
-        let opened = open(Arc::new(options), Box::new(machine)).await?;
+        let opened = open(Arc::new(options.clone()), Box::new(machine)).await?;
         let log = opened.log.clone();
-        let recovered = rewrite(opened, choose).await;
+        let recovered = rewrite(opened, &options, choose).await;
         log.close().await;
         recovered
     }
@@ -44,9 +46,11 @@ impl Raft {
 
 async fn rewrite(
     opened: Opened,
+    options: &Options,
     choose: impl FnOnce(u64, &[Peer]) -> Result<Vec<Peer>, String> + Send,
 ) -> Result<Vec<Peer>, Error> {
     let Opened { dir, node_id, mut log, mut state, .. } = opened;
+    catch_up(&log, &mut state, dir.as_ref(), options).await?;
     replay_to(&log, &mut state, dir.as_ref(), log.last().next_index()).await?;
     let known: Vec<Peer> =
         state.membership().nodes().map(|(id, node)| Peer { id: *id, address: node.addr.clone() }).collect();
@@ -59,6 +63,8 @@ async fn rewrite(
     let membership = membership.map_err(|error| Error::Recovery { reason: error.to_string() })?;
     let mut builder = state.freeze_as(Membership::new(Some(last), membership));
     builder.build_snapshot().await.map_err(Error::WriteCheckpoint)?;
+    let term = log.vote().map_or(0, |vote| vote.leader_id.term).max(last.leader_id.term);
+    log.save_vote(&Vote::new(era::next(term), node_id)).await.map_err(Error::WriteCheckpoint)?;
     log.save_committed(Some(last)).await.map_err(Error::WriteCheckpoint)?;
     log.purge(last).await.map_err(Error::WriteCheckpoint)?;
     log.repaired(voters.iter().any(|voter| voter.id != node_id)).await.map_err(Error::WriteCheckpoint)?;

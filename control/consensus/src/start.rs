@@ -1,4 +1,4 @@
-//! Starts a node from its data directory: lock, log, checkpoint, replay, engine, leadership, in this order.
+//! Starts a node from its data directory: lock, log, checkpoint, replay, compaction, engine, leadership, in this order.
 //!
 //! Each step may fail with an error that names the file concerned, before anything was changed.
 
@@ -17,9 +17,12 @@ use tracing::{info, warn};
 
 use crate::abstention::Abstention;
 use crate::checkpoint::CheckpointStore;
+use crate::compaction::compact;
 use crate::data_dir::DataDir;
+use crate::engine_slot::EngineSlot;
 use crate::error::Error;
 use crate::folder::{Folder, SystemFolder, unblock};
+use crate::fork::ForkCheck;
 use crate::log::cache::Limit;
 use crate::log::{Inspected, LogStore, Loss};
 use crate::machine::Machine;
@@ -30,7 +33,7 @@ use crate::published_status::PublishedStatus;
 use crate::raft::{BYTES_UNIT, Raft, Shared, nodes};
 use crate::state::{Applied, Engine, State};
 use crate::status::{Peer, Status};
-use crate::timers::{self, QuietUntil};
+use crate::timers::QuietUntil;
 use crate::transport::Transport;
 use crate::types::Meta;
 
@@ -99,10 +102,10 @@ pub(crate) async fn run(
     let network = Network { transport, append_max: options.election_max, log: log.clone() };
     let followed = log.vote().is_some_and(|vote| vote.committed && vote.leader_id.node_id != node_id);
     let lease = if followed || log.needs_repair { options.election_max } else { Duration::ZERO };
-    let abstention = Abstention::new(Instant::now() + lease, log.needs_repair);
+    let abstention = Arc::new(Abstention::new(Instant::now() + lease, log.needs_repair));
     let quiet = QuietUntil::new(abstention.lease_end());
-    let begun = match replay(&log, &mut state, dir.as_ref()).await {
-        Ok(()) => openraft::Raft::new(node_id, config, network, log.clone(), state)
+    let begun = match catch_up(&log, &mut state, dir.as_ref(), &options).await {
+        Ok(()) => openraft::Raft::new(node_id, Arc::clone(&config), network.clone(), log.clone(), state)
             .await
             .map_err(|fatal| Error::Fatal { reason: fatal.to_string() }),
         Err(error) => Err(error),
@@ -117,36 +120,36 @@ pub(crate) async fn run(
     };
     if log.needs_repair {
         warn!("this server neither votes nor leads until a leader has repaired its log");
-        engine.runtime_config().elect(false);
     }
     let published = PublishedStatus::new(Status::read(&engine.metrics().borrow_watched()));
     let (status, changes) = (published.status.subscribe(), published.changes.subscribe());
     let leadership = published.leadership.subscribe();
     let (alive, gone) = oneshot::channel();
-    let checkpointer = Checkpointer::new(engine.clone());
+    let slot = Arc::new(EngineSlot::new(engine.clone(), config, network));
+    let checkpointer = Checkpointer::new(Arc::clone(&slot));
     let observer = match part {
         Part::Observer => Some(published),
         Part::Member => {
             let maintenance = Maintenance {
-                engine: engine.clone(),
+                engine: Arc::clone(&slot),
+                abstention: Arc::clone(&abstention),
+                quiet: quiet.clone(),
                 checkpointer: checkpointer.clone(),
                 options: Arc::clone(&options),
                 checkpoints: Arc::clone(&checkpoints),
-                applied,
+                applied: Arc::clone(&applied),
                 published,
                 gone,
             };
-            let timers = tokio::spawn(timers::run(engine.clone(), Arc::clone(&options), quiet.clone()));
-            tokio::spawn(async move {
-                maintenance.run().await;
-                // The timer task's handle would keep the engine running.
-                timers.abort();
-            });
+            tokio::spawn(maintenance.run());
             None
         }
     };
     let raft = Raft::new(Shared {
-        engine: engine.clone(),
+        node_id,
+        forks: ForkCheck { engine: Arc::clone(&slot), log: log.clone(), checkpoints: Arc::clone(&checkpoints) },
+        engine: slot,
+        applied,
         log,
         checkpoints,
         proposals: Semaphore::new(options.proposals_max.min(Semaphore::MAX_PERMITS)),
@@ -222,6 +225,17 @@ async fn lead(engine: &Engine, raft: &Raft) -> Result<(), Error> {
             Ok(())
         }
     }
+}
+
+/// Replays the log, and compacts it if that is needed.
+pub(crate) async fn catch_up(
+    log: &LogStore,
+    state: &mut State,
+    dir: Option<&DataDir>,
+    options: &Options,
+) -> Result<(), Error> {
+    replay(log, state, dir).await?;
+    compact(log, state, options).await
 }
 
 /// Applies the entries that were known to be committed when the process ended. A leader confirms the rest of the log

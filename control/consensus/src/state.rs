@@ -13,6 +13,7 @@ use openraft::entry::RaftEntry;
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
 use parking_lot::Mutex;
+use tokio::sync::watch;
 
 use crate::checkpoint::{Checkpoint, CheckpointStore, Snapshot};
 use crate::folder::unblock;
@@ -29,11 +30,19 @@ const APPLY_MAX: usize = 4096;
 /// Applying more bytes of entries than this may take many milliseconds.
 const LONG_WORK_BYTES: u64 = 128 << 10;
 
-/// How much has been applied since the process started; read by `maintenance`.
+/// What other tasks know about the applied entries.
 #[derive(Debug, Default)]
 pub(crate) struct Applied {
-    /// Bytes of log entries.
+    /// Bytes of log entries since the process started.
     pub(crate) bytes: AtomicU64,
+    /// Whether the state is known to differ from the leader's.
+    pub(crate) diverged: watch::Sender<bool>,
+}
+
+impl Applied {
+    fn end_divergence(&self) {
+        self.diverged.send_if_modified(std::mem::take);
+    }
 }
 
 /// The machine, with the last entry and the membership applied to it.
@@ -42,8 +51,8 @@ pub(crate) struct State {
     machine: Option<Box<dyn Machine>>,
     last: Option<LogId>,
     membership: Membership,
-    checkpoints: Arc<CheckpointStore>,
-    applied: Arc<Applied>,
+    pub(crate) checkpoints: Arc<CheckpointStore>,
+    pub(crate) applied: Arc<Applied>,
     /// A finished checkpoint that the engine is about to ask for.
     announced: Option<Snapshot>,
 }
@@ -64,6 +73,13 @@ impl State {
             applied,
             announced: None,
         }
+    }
+
+    /// Moves the machine into a state that has applied nothing. Its content stays until the leader's arrives, so that
+    /// readers do not see an empty state in between.
+    pub(crate) fn start_over(&mut self) -> Option<Self> {
+        self.applied.diverged.send_replace(true);
+        Some(Self::new(self.machine.take()?, Meta::default(), Arc::clone(&self.checkpoints), Arc::clone(&self.applied)))
     }
 
     /// The last entry applied.
@@ -99,6 +115,11 @@ impl State {
     /// Applies entries in order and returns one response per entry; entries that are not proposals get an empty one.
     pub(crate) fn apply_batch(&mut self, entries: &[Entry]) -> io::Result<Vec<Vec<u8>>> {
         let machine = self.machine.as_deref_mut().ok_or_else(|| io::Error::other("the state is being restored"))?;
+        if self.last.is_none() && *self.applied.diverged.borrow() {
+            // The leader sends its whole log instead of a checkpoint.
+            machine.clear()?;
+            self.applied.end_divergence();
+        }
         let mut proposals = Vec::with_capacity(entries.len());
         let mut bytes = 0;
         for entry in entries {
@@ -200,6 +221,7 @@ impl RaftStateMachine<Types> for State {
         let meta = result?;
         self.last = meta.last_log_id;
         self.membership = meta.last_membership;
+        self.applied.end_divergence();
         Ok(())
     }
 
@@ -216,6 +238,13 @@ pub(crate) struct Builder {
     checkpoints: Arc<CheckpointStore>,
     /// A checkpoint that has already been written.
     finished: Option<Snapshot>,
+}
+
+impl Builder {
+    /// What the checkpoint covers, and the writer of its state.
+    pub(crate) fn into_parts(self) -> io::Result<(Meta, CheckpointWriter)> {
+        Ok((self.meta, self.state.into_inner().ok_or_else(|| io::Error::other("the state is being restored"))?))
+    }
 }
 
 impl RaftSnapshotBuilder<Types> for Builder {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use openraft::errors::Fatal;
 use openraft::{Instant as _, LogIdOptionExt, ServerState};
 
+use crate::era;
 use crate::types::{LogId, Metrics};
 
 /// A node: its identity and its address.
@@ -164,7 +165,8 @@ impl Status {
             node_id: metrics.id,
             role: if stopped.is_some() { Role::Stopped } else { role },
             term: metrics.current_term,
-            leader: metrics.current_leader.map(peer),
+            // The log indexes of the leader may belong to another history than those of a recovering follower.
+            leader: metrics.current_leader.filter(|id| *id == metrics.id || !era::is_recovering(metrics)).map(peer),
             last_log: metrics.last_log_index.unwrap_or(0),
             committed: metrics.local_committed.index().unwrap_or(0),
             applied: metrics.last_applied.index().unwrap_or(0),

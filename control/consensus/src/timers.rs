@@ -30,8 +30,8 @@ impl QuietUntil {
     }
 }
 
-/// Runs until the engine stops.
-pub(crate) async fn run(engine: Engine, options: Arc<Options>, quiet: QuietUntil) {
+/// Runs until the engine stops. The node calls no election unless `may_lead` holds.
+pub(crate) async fn run(engine: Engine, options: Arc<Options>, quiet: QuietUntil, may_lead: impl Fn() -> bool) {
     let mut server = engine.server_metrics();
     let (mut ticking, mut heartbeat) = (false, Instant::now());
     loop {
@@ -40,7 +40,7 @@ pub(crate) async fn run(engine: Engine, options: Arc<Options>, quiet: QuietUntil
             (server.state == ServerState::Leader, server.membership_config.nodes().all(|(id, _)| *id == server.id))
         };
         let (now, quiet_until) = (Instant::now(), *quiet.0.lock());
-        let may_elect = !leads && now >= quiet_until;
+        let may_elect = !leads && now >= quiet_until && may_lead();
         if std::mem::replace(&mut ticking, may_elect) != may_elect {
             engine.runtime_config().tick(may_elect);
         }
@@ -50,7 +50,7 @@ pub(crate) async fn run(engine: Engine, options: Arc<Options>, quiet: QuietUntil
                 return;
             }
         }
-        let next = match (leads, may_elect) {
+        let next = match (leads, now >= quiet_until) {
             (true, _) => heartbeat,
             (false, true) => now + options.election_max,
             (false, false) => quiet_until,

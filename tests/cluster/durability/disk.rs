@@ -9,9 +9,13 @@ use std::process::Command;
 use std::time::Duration;
 
 use callboard_tests::http::Connection;
-use callboard_tests::needs;
+use callboard_tests::member::LONG;
 use callboard_tests::node::Node;
 use callboard_tests::process::Process;
+use callboard_tests::{needs, wait};
+
+/// The length of a value that is rewritten.
+const VALUE_LEN: usize = 500_000;
 
 /// A directory of limited size: a tmpfs, unmounted when dropped.
 struct SmallDisk {
@@ -73,7 +77,48 @@ fn a_full_disk_stops_the_node_without_losing_a_write() {
     }
 }
 
-/// The same with a limit on the file size, which works without root.
+#[test]
+fn a_rewritten_key_does_not_grow_the_log_without_bound() {
+    let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
+    let node = Node::durable(folder.path());
+    assert_eq!(rewrite(&node, 90), 90);
+    wait::until_true("the beginning of 45 MB of log to be deleted", LONG, || {
+        !folder.path().join("log-0000000001.wal").exists()
+    });
+}
+
+#[test]
+#[ignore = "needs root to mount a disk: cargo verify"]
+fn a_server_whose_log_filled_the_disk_starts_and_compacts_it() {
+    // Full before the first checkpoint, as with releases that count only entries; and full after it.
+    for size in ["12m", "24m"] {
+        let small = SmallDisk::mount(size);
+        let mut node = Node::durable(small.path());
+        let acknowledged = rewrite(&node, 100);
+        assert!(!node.process.wait(LONG).success());
+        let node = node.killed_and_started();
+        let stored = node.http.get("/v1/kv/rewritten?raw").ok().body;
+        assert!(stored == vec![acknowledged; VALUE_LEN], "{size}: the last acknowledged value is readable");
+        assert!(used(small.path()) < 9 << 20, "{size}: {}", node.process.stderr());
+        assert_eq!(rewrite(&node, 5), 5);
+        let node = node.killed_and_started();
+        assert!(node.http.get("/v1/kv/rewritten?raw").ok().body == vec![5; VALUE_LEN]);
+    }
+}
+
+/// Overwrites one key up to `times` times with the number of the write. Returns how many writes were acknowledged.
+fn rewrite(node: &Node, times: u8) -> u8 {
+    let put = |number| node.http.request("PUT", "/v1/kv/rewritten", &vec![number; VALUE_LEN]);
+    (1..=times).take_while(|number| put(*number).is_ok_and(|reply| reply.status == 200)).last().unwrap_or(0)
+}
+
+/// The total length of the files in a directory, none of which may be a link to another place.
+fn used(folder: &Path) -> u64 {
+    let files = std::fs::read_dir(folder).expect("the directory exists").filter_map(|file| file.ok()?.metadata().ok());
+    files.inspect(|file| assert!(!file.is_symlink())).map(|file| file.len()).sum()
+}
+
+/// A full disk by a limit on the file size, which works without root.
 #[test]
 fn a_file_size_limit_stops_the_node_without_losing_a_write() {
     let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");

@@ -16,6 +16,11 @@ use crate::types::Meta;
 /// How many bytes are written between two syncs. A sync of the log waits for one that is under way on the same disk.
 const SYNC_BYTES: u64 = 2 << 20;
 
+/// The name of a complete checkpoint.
+pub(super) fn final_name(meta: &Meta) -> String {
+    format!("state-{:020}.ckpt", meta.last_log_id.index().unwrap_or(0))
+}
+
 /// A checkpoint being received.
 pub(crate) struct Incoming {
     pub(super) to: Destination,
@@ -91,7 +96,7 @@ impl Unfinished {
     /// Makes the file durable under its final name.
     pub(super) fn finish(self, meta: &Meta) -> io::Result<Checkpoint> {
         self.to.file.sync()?;
-        let name = format!("state-{:020}.ckpt", meta.last_log_id.index().unwrap_or(0));
+        let name = final_name(meta);
         self.folder.rename(&self.name, &name)?;
         self.folder.sync()?;
         Checkpoint::open(&self.folder, &name)

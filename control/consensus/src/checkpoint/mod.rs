@@ -5,8 +5,10 @@
 mod file;
 mod format;
 mod incoming;
+mod spill;
 mod store;
 
 pub(crate) use file::{Checkpoint, Snapshot};
 pub(crate) use incoming::Incoming;
+pub(crate) use spill::spill_directories;
 pub(crate) use store::CheckpointStore;

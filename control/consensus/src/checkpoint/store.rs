@@ -28,9 +28,9 @@ const MEMORY_MAX: u64 = 4 << 30;
 
 /// One kept checkpoint.
 #[derive(Clone)]
-struct Kept {
-    meta: Meta,
-    checkpoint: Checkpoint,
+pub(super) struct Kept {
+    pub(super) meta: Meta,
+    pub(super) checkpoint: Checkpoint,
 }
 
 /// The checkpoints of this node.
@@ -39,7 +39,7 @@ pub(crate) struct CheckpointStore {
     /// Newest first.
     kept: Mutex<Vec<Kept>>,
     /// Numbers the names of unfinished files.
-    serial: AtomicU64,
+    pub(super) serial: AtomicU64,
     /// Locked while a checkpoint is written. True once no further one may be written.
     closed: Mutex<bool>,
 }
@@ -103,6 +103,26 @@ impl CheckpointStore {
     /// The newest checkpoint.
     pub(crate) fn newest(&self) -> Option<(Meta, Checkpoint)> {
         self.kept.lock().first().map(|kept| (kept.meta.clone(), kept.checkpoint.clone()))
+    }
+
+    /// The last entry that the newest checkpoint covers.
+    pub(crate) fn covered(&self) -> Option<LogId> {
+        self.kept.lock().first()?.meta.last_log_id
+    }
+
+    /// Deletes all but the newest `count` checkpoints. Blocks.
+    pub(crate) fn keep_newest(&self, count: usize) -> io::Result<()> {
+        let mut kept = self.kept.lock();
+        let count = count.min(kept.len());
+        let gone = kept.split_off(count);
+        drop(kept);
+        for old in gone.iter().rev() {
+            if let Source::File { folder, name, .. } = &old.checkpoint.source {
+                folder.remove(name)?;
+                folder.sync()?;
+            }
+        }
+        Ok(())
     }
 
     /// The length of the newest checkpoint, 0 without one.
@@ -189,7 +209,7 @@ impl CheckpointStore {
         Ok(Incoming { to, left: len, len })
     }
 
-    fn put(&self, new: Kept) {
+    pub(super) fn put(&self, new: Kept) {
         let mut kept = self.kept.lock();
         // A checkpoint of the same entry has the same file name and has replaced the old file.
         kept.retain(|old| old.meta.last_log_id != new.meta.last_log_id);

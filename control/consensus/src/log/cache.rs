@@ -59,6 +59,11 @@ impl LogCache {
         Self { vote, committed, purged, last, entries: VecDeque::new(), bytes: 0, origin: 0, durable_end, limit }
     }
 
+    /// Forgets everything but the vote.
+    pub(crate) fn clear(&mut self) {
+        *self = Self::new(self.vote, None, None, None, self.limit);
+    }
+
     /// The index of the oldest entry in memory, or the one after the last entry when memory is empty.
     fn memory_start(&self) -> u64 {
         self.last.next_index() - self.entries.len() as u64

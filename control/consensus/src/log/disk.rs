@@ -19,6 +19,7 @@ use tracing::error;
 use super::cache::{LogCache, weight};
 use super::files::Files;
 use super::index::{Index, View};
+use super::record::segment_number;
 use crate::folder::{Folder, unblock};
 use crate::types::{Entry, LogId, Types, Vote};
 
@@ -40,6 +41,10 @@ pub(super) enum Write {
     TruncateAfter(Option<LogId>, Done),
     /// Removes entries up to and including this one.
     Purge(LogId),
+    /// Deletes all purged segments.
+    FreeSpace(Done),
+    /// Removes all entries.
+    Clear(Done),
     /// Ends a repair.
     Repaired {
         has_peers: bool,
@@ -97,6 +102,13 @@ impl Disk {
         self.index.lock().view(entries, bytes_max)
     }
 
+    /// The length of the segments that have only entries before an index. Blocks.
+    pub(super) fn bytes_before(&self, index: u64) -> io::Result<u64> {
+        let needed = self.index.lock().first_needed(index);
+        let is_before = |name: &String| segment_number(name).is_some_and(|number| number < needed);
+        self.folder.list()?.into_iter().filter(is_before).map(|name| self.folder.open(&name)?.size()).sum()
+    }
+
     pub(super) async fn read(&self, view: View) -> io::Result<Vec<Entry>> {
         let (folder, salt) = (Arc::clone(&self.folder), self.salt);
         unblock(Some(Arc::clone(&folder)), move || view.read(&*folder, salt)).await?
@@ -147,6 +159,11 @@ impl Writer {
             Write::Repaired { has_peers, done } => drop(done.send(self.attempt(|files| files.repaired(has_peers)))),
             // The next write reports a failure.
             Write::Purge(upto) => drop(self.attempt(|files| files.purge(upto))),
+            Write::FreeSpace(done) => drop(done.send(self.attempt(|files| {
+                while files.delete_garbage() {}
+                files.folder.sync()
+            }))),
+            Write::Clear(done) => drop(done.send(self.attempt(Files::clear))),
             Write::Close(committed, done) => {
                 let closed = self.attempt(|files| files.close(committed));
                 *self.writing.lock() = None;

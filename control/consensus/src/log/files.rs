@@ -126,13 +126,22 @@ impl Files {
 
     /// Removes the entries up to and including the given entry. [`Self::delete_garbage`] frees their space.
     pub(super) fn purge(&mut self, upto: LogId) -> io::Result<()> {
+        self.remove_before(upto.index + 1, self.manifest.purged.max(Some(upto)))
+    }
+
+    /// Removes all entries and the purged position. The identity and the vote stay.
+    pub(super) fn clear(&mut self) -> io::Result<()> {
+        self.remove_before(u64::MAX, None)
+    }
+
+    fn remove_before(&mut self, first_kept: u64, purged: Option<LogId>) -> io::Result<()> {
         let (readers, start) = {
             let mut index = self.index.lock();
-            (index.purge(upto.index + 1), index.first().map_or(self.end, |(_, start)| start))
+            (index.purge(first_kept), index.first().map_or(self.end, |(_, start)| start))
         };
         let unused = self.manifest.start.segment..start.segment;
         self.update(|manifest| {
-            manifest.purged = manifest.purged.max(Some(upto));
+            manifest.purged = purged;
             manifest.start_at(start);
         })?;
         self.garbage.push_back((unused, readers));

@@ -72,6 +72,12 @@ impl Index {
         self.runs.front().map(|run| (run.entries.start, run.start))
     }
 
+    /// The first segment that would remain after a purge, or an earlier one.
+    pub(super) fn first_needed(&self, first_kept: u64) -> u64 {
+        let run = self.runs.iter().find(|run| run.entries.end > first_kept).or(self.runs.back());
+        run.map_or(0, |run| run.start.segment)
+    }
+
     /// A view of a range of entries, limited to about `bytes_max`.
     pub(super) fn view(&self, mut entries: Range<u64>, bytes_max: u64) -> View {
         let from = self.runs.partition_point(|run| run.entries.end <= entries.start);

@@ -59,6 +59,26 @@ impl LogStore {
         disk.complete(|done| Write::Repaired { has_peers, done }).await
     }
 
+    /// Removes all entries; the vote stays. No engine may use the log meanwhile.
+    pub(crate) async fn clear(&self) -> io::Result<()> {
+        if let Some(disk) = &self.disk {
+            disk.complete(Write::Clear).await?;
+        }
+        self.cache.lock().clear();
+        Ok(())
+    }
+
+    /// Waits until the space of purged entries is free.
+    pub(crate) async fn free_space(&self) -> io::Result<()> {
+        let Some(disk) = &self.disk else { return Ok(()) };
+        disk.complete(Write::FreeSpace).await
+    }
+
+    /// The space that a purge of the entries before an index would free. Blocks.
+    pub(crate) fn bytes_before(&self, index: u64) -> io::Result<u64> {
+        self.disk.as_ref().map_or(Ok(0), |disk| disk.bytes_before(index))
+    }
+
     /// The committed position as last stored.
     pub(crate) fn committed(&self) -> Option<LogId> {
         self.cache.lock().committed
