@@ -152,6 +152,7 @@ impl Failure {
                 | callboard_cluster::Error::Propose(_)
                 | callboard_cluster::Error::Forwarded(_)
                 | callboard_cluster::Error::Behind
+                | callboard_cluster::Error::Diverged
                 | callboard_cluster::Error::Stopping => StatusCode::INTERNAL_SERVER_ERROR,
             },
         }

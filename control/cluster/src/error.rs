@@ -25,6 +25,9 @@ pub enum Error {
     /// The node is stopping. The write may have taken effect.
     #[error("the control node is stopping")]
     Stopping,
+    /// The registry of this node differs from the leader's. Nothing was written.
+    #[error("the registry of this server differs from the leader's and is being replaced; use another server")]
+    Diverged,
 }
 
 impl Error {

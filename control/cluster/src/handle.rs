@@ -26,6 +26,7 @@ use crate::membership::bootstrap_promise::BootstrapPromise;
 use crate::membership::health_history::HealthHistory;
 use crate::read_barrier::ReadBarriers;
 use crate::rpc::ReadGuarantee;
+use crate::state_hash::StateHashes;
 use crate::timings::Timings;
 use crate::watch::Hub;
 
@@ -47,6 +48,7 @@ pub struct Cluster {
 pub(crate) struct Shared {
     pub(crate) local: MemberInfo,
     pub(crate) tokens: SharedTokens,
+    pub(crate) hashes: Arc<StateHashes>,
     pub(crate) bootstrap_promise: BootstrapPromise,
     /// Whether this node is leaving the cluster.
     pub(crate) leaving: AtomicBool,
@@ -95,6 +97,9 @@ impl Cluster {
     }
 
     async fn propose_with(&self, token: Option<Secret>, command: Command) -> Result<Outcome, Error> {
+        if self.is_diverged() {
+            return Err(Error::Diverged);
+        }
         let command =
             if command.may_move_address() && self.keeps_addresses() { command.keeping_addresses() } else { command };
         let (answer, outcome) = oneshot::channel();
@@ -144,6 +149,9 @@ impl Cluster {
     /// # Errors
     /// [`Error::NoLeader`], except for a stale read.
     pub async fn query_within(&self, consistency: Consistency, stale_max: Option<Duration>) -> Result<View, Error> {
+        if self.is_diverged() {
+            return Err(Error::Diverged);
+        }
         let (known_leader, last_contact) = self.forwarder.last_contact();
         let stale = consistency == Consistency::Stale;
         if stale && stale_max.is_none_or(|max| last_contact <= max) {
@@ -219,6 +227,18 @@ impl Cluster {
     #[must_use]
     pub fn is_repairing(&self) -> bool {
         self.forwarder.raft.is_repairing()
+    }
+
+    /// Whether this node has stopped serving, because its registry differs from the leader's.
+    #[must_use]
+    pub fn is_diverged(&self) -> bool {
+        self.forwarder.raft.is_diverged()
+    }
+
+    /// Whether this node has applied no log entry since a recovery by `peers.json`.
+    #[must_use]
+    pub fn is_recovering(&self) -> bool {
+        self.forwarder.raft.is_recovering()
     }
 
     /// The state of the consensus engine.

@@ -176,6 +176,10 @@ impl Forwarder {
             return (present && status.ready, if present { Duration::ZERO } else { silence });
         }
         let age = self.contact.age();
+        if self.raft.is_diverged() {
+            // Clients leave a server without a leader.
+            return (false, age);
+        }
         // A client agent without a copy notices the loss of the leader by itself.
         (status.leader.is_some() && (age < SILENCE_MAX || self.feed.is_some()), age)
     }

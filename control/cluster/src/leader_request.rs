@@ -107,6 +107,9 @@ impl Cluster {
 
     /// As [`Self::ask_leader`], with the timers that the request uses if this node leads.
     async fn ask_leader_with(&self, memory: LeaderMemory<'_>, request: LeaderRequest) -> Result<LeaderResult, Error> {
+        if self.is_diverged() {
+            return Err(Error::Diverged);
+        }
         let deadline = self.forwarder.deadline();
         loop {
             if self.is_leader() {

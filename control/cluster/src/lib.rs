@@ -11,6 +11,7 @@ pub mod acl;
 mod agent_forwarding;
 mod batch;
 pub mod client_connections;
+mod comparison;
 mod decision_expiry;
 mod error;
 #[cfg(feature = "testing")]
@@ -37,6 +38,7 @@ mod recovery;
 mod rpc;
 pub mod sockets;
 mod start;
+mod state_hash;
 #[cfg(test)]
 mod tests;
 pub mod timings;

@@ -15,6 +15,9 @@ const NEWER: &[u8] = b"\x04callboard\0";
 /// The name of this release.
 const RELEASE: &str = env!("CARGO_PKG_VERSION");
 
+/// The entry at which every node hashes its registry: an empty batch with a suffix, which earlier releases ignore.
+pub(crate) const COMPARE: &[u8] = &[FORMAT, 0, b'h', b'a', b's', b'h'];
+
 /// Why an entry cannot be read.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Unreadable {

@@ -16,6 +16,7 @@ use tracing::error;
 
 use crate::lock_delay::LockDelays;
 use crate::log_entry::{self, Unreadable};
+use crate::state_hash::StateHashes;
 use crate::watch::Hub;
 use crate::write_outcomes::WriteOutcomes;
 
@@ -26,6 +27,7 @@ pub(crate) struct RegistryMachine {
     hub: Hub,
     lock_delays: LockDelays,
     outcomes: WriteOutcomes,
+    pub(crate) hashes: Arc<StateHashes>,
 }
 
 impl RegistryMachine {
@@ -35,7 +37,19 @@ impl RegistryMachine {
         lock_delays: LockDelays,
         outcomes: WriteOutcomes,
     ) -> RegistryMachine {
-        RegistryMachine { registry: Registry::default(), published, hub, lock_delays, outcomes }
+        RegistryMachine { registry: Registry::default(), published, hub, lock_delays, outcomes, hashes: Arc::default() }
+    }
+
+    fn replace(&mut self, registry: Registry) {
+        self.registry = registry.replacing(&self.registry);
+        self.publish();
+        self.outcomes.give_up();
+        self.hashes.forget();
+        #[cfg(feature = "bugs")]
+        if callboard_consensus::bugs::Bug::LostWakeUp.is_on() {
+            return;
+        }
+        self.hub.abandon();
     }
 
     fn publish(&self) {
@@ -84,6 +98,7 @@ fn apply_all(
     registry: &mut Registry,
     entries: &[Committed<'_>],
     own: &WriteOutcomes,
+    hashes: &StateHashes,
     apply: impl Fn(&mut Registry, Command, &mut ChangedTopics) -> Outcome,
 ) -> Result<(Vec<Vec<u8>>, ChangedTopics)> {
     let before = registry.clone();
@@ -92,6 +107,9 @@ fn apply_all(
         let (mut answers, mut changed) = (Vec::with_capacity(entries.len()), ChangedTopics::default());
         let applied = catch_unwind(AssertUnwindSafe(|| -> Result<()> {
             for entry in entries {
+                if entry.data == log_entry::COMPARE {
+                    hashes.request(entry.log_index, registry.clone());
+                }
                 let batch = read(entry, own)?.into_iter();
                 let outcomes: Vec<Outcome> = match refused.contains(&entry.log_index) {
                     true => batch.map(|_| Outcome::Refused(Refusal::Inapplicable)).collect(),
@@ -124,7 +142,7 @@ impl Machine for RegistryMachine {
                 true => long_work(|| registry.apply(command, changed)),
                 false => registry.apply(command, changed),
             };
-        let (answers, changed) = apply_all(&mut self.registry, entries, &self.outcomes, apply)?;
+        let (answers, changed) = apply_all(&mut self.registry, entries, &self.outcomes, &self.hashes, apply)?;
         if !changed.is_empty() {
             // Lock delays start before readers can see that the locks are free.
             self.lock_delays.start(changed.lost());
@@ -145,14 +163,12 @@ impl Machine for RegistryMachine {
 
     fn restore(&mut self, from: &mut dyn Read) -> Result<()> {
         let restored = Registry::read_from(from).map_err(|error| Error::new(ErrorKind::InvalidData, error))?;
-        self.registry = restored.replacing(&self.registry);
-        self.publish();
-        self.outcomes.give_up();
-        #[cfg(feature = "bugs")]
-        if callboard_consensus::bugs::Bug::LostWakeUp.is_on() {
-            return Ok(());
-        }
-        self.hub.abandon();
+        self.replace(restored);
+        Ok(())
+    }
+
+    fn clear(&mut self) -> Result<()> {
+        self.replace(Registry::default());
         Ok(())
     }
 }
@@ -176,12 +192,17 @@ mod tests {
         let entries: Vec<_> =
             (1..).zip(&entries).map(|(log_index, data)| Committed { log_index, term: 1, data }).collect();
         let mut registry = Registry::default();
-        let (answers, _) =
-            apply_all(&mut registry, &entries, &WriteOutcomes::default(), |registry, command, changed| {
+        let (answers, _) = apply_all(
+            &mut registry,
+            &entries,
+            &WriteOutcomes::default(),
+            &StateHashes::default(),
+            |registry, command, changed| {
                 assert_ne!(command, set("panic"));
                 registry.apply(command, changed)
-            })
-            .unwrap();
+            },
+        )
+        .unwrap();
         let outcomes: Vec<_> = answers.iter().map(|answer| decode_outcomes(answer).unwrap()).collect();
         let refused = || Outcome::Refused(Refusal::Inapplicable);
         assert_eq!(outcomes[1], [refused(), refused()]);

@@ -28,7 +28,7 @@ use crate::rpc::{RpcClient, RpcServer};
 use crate::timings::Timings;
 use crate::watch::Hub;
 use crate::write_outcomes::WriteOutcomes;
-use crate::{batch, hanging_log, operator_log, outdated, recovery};
+use crate::{batch, comparison, hanging_log, operator_log, outdated, recovery};
 
 impl Cluster {
     /// Opens the registry and starts to take part in the cluster. The caller builds the handlers from the cluster, and
@@ -45,6 +45,7 @@ impl Cluster {
         let lock_delays = LockDelays::default();
         let outcomes = WriteOutcomes::default();
         let machine = RegistryMachine::new(registry.clone(), hub.clone(), lock_delays.clone(), outcomes.clone());
+        let hashes = machine.hashes.clone();
         let rpc = SocketAddr::new(network.advertise, network.rpc.port());
         let folder = data_dir.clone();
         // A client agent without a copy of the registry has nothing that binds it to a cluster.
@@ -108,6 +109,7 @@ impl Cluster {
         let shared = Arc::new(Shared {
             local,
             tokens,
+            hashes,
             bootstrap_promise: BootstrapPromise::default(),
             leaving: AtomicBool::new(false),
             stop_reason: OnceLock::new(),
@@ -122,6 +124,9 @@ impl Cluster {
         tokio::spawn(cluster_id::run(cluster.clone(), id_file, stop.clone()));
         if !cluster.observes() {
             tokio::spawn(outdated::run(cluster.clone(), stop.clone()));
+            tokio::spawn(cluster.shared.hashes.clone().run(stop.clone()));
+            tokio::spawn(comparison::leader::run(cluster.clone(), stop.clone()));
+            tokio::spawn(comparison::member::run(cluster.clone(), stop.clone()));
             tokio::spawn(hanging_log::run(cluster.clone(), stop.clone()));
         }
         tokio::spawn(reconcile::run(cluster.clone(), autopilot, stop.clone()));

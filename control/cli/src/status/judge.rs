@@ -80,8 +80,17 @@ fn members(report: &mut Report, facts: &Facts) {
     let health = facts.servers.value().map(|health| health.servers.as_slice()).unwrap_or_default();
     let last = health.iter().find(|server| server.leader).map(|leader| leader.last_index);
     for member in members {
+        let kind = if member.is_server() { "server" } else { "node" };
+        let is_diverged = member.status == ALIVE && member.tags.contains_key("diverged");
+        if is_diverged {
+            report.add(
+                (Severity::Critical, Area::Cluster),
+                format!("{kind} {}", member.name),
+                "not serving: its registry differs from the leader's",
+                "it takes the leader's copy by itself; if this lasts, read the leader's log",
+            );
+        }
         if member.status == FAILED {
-            let kind = if member.is_server() { "server" } else { "node" };
             report.add(
                 (Severity::Critical, Area::Cluster),
                 format!("{kind} {}", member.name),
@@ -94,7 +103,7 @@ fn members(report: &mut Report, facts: &Facts) {
         }
         if member.is_server() {
             let known = health.iter().find(|server| *server.name == *member.name);
-            if let Some(server) = known.filter(|server| !server.healthy && member.status == ALIVE) {
+            if let Some(server) = known.filter(|server| !server.healthy && member.status == ALIVE && !is_diverged) {
                 let text = match last.map(|last| last.saturating_sub(server.last_index)) {
                     Some(behind) if behind > 0 => format!("too slow: {behind} log entries behind the leader"),
                     _ => "not healthy yet, or too slow to respond to the leader".to_owned(),

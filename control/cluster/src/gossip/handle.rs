@@ -74,6 +74,13 @@ impl Gossip {
         self.statements.update(|before| Statement { kept, ..before });
     }
 
+    /// States whether the registry of this node differs from the leader's, and tells the servers at once.
+    pub(crate) async fn state_diverged(&self, diverged: bool) {
+        self.statements.update(|before| Statement { diverged, ..before });
+        // An error means that the node is stopping.
+        let _ = self.request(TaskRequest::SendStatement).await;
+    }
+
     /// States that this node keeps no copy of the registry. Called before it joins.
     pub(crate) fn state_observer(&self) {
         self.statements.update(|before| Statement { observes: true, ..before });

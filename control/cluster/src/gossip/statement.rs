@@ -31,6 +31,8 @@ pub struct Statement {
     pub observes: bool,
     /// The number of the newest commands that the member reads; 0 for those of release 0.3.0.
     pub reads: u32,
+    /// Whether the member has stopped serving, because its registry differs from the leader's.
+    pub diverged: bool,
 }
 
 /// A statement in transit. It stays encoded, so that members also forward fields that only later releases can read.
@@ -170,10 +172,17 @@ mod tests {
     #[test]
     fn statements_of_later_releases_are_passed_on_and_read_as_far_as_they_are_known() {
         let statements = Statements::new(1, 1);
-        let later = postcard::to_allocvec(&("c", "9.1.0", 5u64, true, 7u32, 8u32)).unwrap();
+        let later = postcard::to_allocvec(&("c", "9.1.0", 5u64, true, 7u32, false, 8u32)).unwrap();
         let row = Row { raft_id: 2, revision: 1, statement: later };
         statements.receive(&encode(&[&row]));
-        let expected = Statement { cluster: "c".into(), release: "9.1.0".into(), kept: 5, observes: true, reads: 7 };
+        let expected = Statement {
+            cluster: "c".into(),
+            release: "9.1.0".into(),
+            kept: 5,
+            observes: true,
+            reads: 7,
+            diverged: false,
+        };
         assert_eq!(statements.of(2), Some(expected.clone()));
         let earlier = postcard::to_allocvec(&("c", "9.1.0", 5u64)).unwrap();
         statements.receive(&encode(&[&Row { raft_id: 4, revision: 1, statement: earlier }]));

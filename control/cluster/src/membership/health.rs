@@ -73,6 +73,9 @@ impl Cluster {
         let settings = &registry.autopilot().ok_or_else(unset)?.settings;
         let (status, followers) = (self.status(), self.forwarder.raft.followers());
         let mut servers = assess(self.servers(), &status, &followers, &self.members(), settings);
+        for row in &mut servers {
+            row.healthy &= !self.gossip.statement(row.server.raft_id).is_some_and(|stated| stated.diverged);
+        }
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         self.shared.health_history.record(&mut servers, now);
         Ok(Health { servers, settled: status.settled })

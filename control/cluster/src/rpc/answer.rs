@@ -20,6 +20,8 @@ use super::wire::{
 };
 use crate::access_control::Agent;
 use crate::acl::Secret;
+use crate::comparison::member;
+use crate::error::Error;
 use crate::handle::Cluster;
 use crate::identity::node_uuid;
 use crate::leader_forwarding::Leader;
@@ -89,7 +91,7 @@ async fn answer_http(
     let agent = agent_of(caller, request.headers()).unwrap_or_default();
     // The log index that the agent has already shown to its clients.
     let shown = request.headers().get(LOG_INDEX).and_then(|index| index.to_str().ok()?.parse().ok());
-    if !cluster.forwarder.catches_up(shown.unwrap_or(0)).await {
+    if cluster.is_diverged() || !cluster.forwarder.catches_up(shown.unwrap_or(0)).await {
         let mut response = Response::new(Full::from("this server is behind"));
         *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
         return response;
@@ -165,6 +167,10 @@ async fn answer(cluster: &Cluster, handlers: &RpcHandlers, caller: &Caller, requ
                 return Ok(encode(&Err::<LeaderResponse, _>(error)));
             }
             Ok(encode(&cluster.execute(handlers.memory(), request).await))
+        }
+        member::PATH => Ok(encode(&member::answer(cluster, decode(&body).map_err(malformed)?).await)),
+        "/internal/excerpt" | "/internal/lookup" if cluster.is_diverged() => {
+            Err((StatusCode::SERVICE_UNAVAILABLE, Error::Diverged.to_string()))
         }
         "/internal/begin" => {
             let voters = decode(&body).map_err(malformed)?;
@@ -256,7 +262,7 @@ async fn write(
 
 /// Whether only servers may send a message: those that decide what is in the log.
 fn is_for_servers(path: &str) -> bool {
-    path.starts_with("/internal/raft/") || matches!(path, "/internal/checkpoint" | "/internal/begin")
+    path.starts_with("/internal/raft/") || matches!(path, "/internal/checkpoint" | "/internal/begin" | member::PATH)
 }
 
 fn servers_only(what: &str) -> (StatusCode, String) {
@@ -266,6 +272,7 @@ fn servers_only(what: &str) -> (StatusCode, String) {
 fn failed(error: &callboard_consensus::Error) -> (StatusCode, String) {
     let status = match error {
         callboard_consensus::Error::Malformed { .. } => StatusCode::BAD_REQUEST,
+        callboard_consensus::Error::OtherHistory => StatusCode::CONFLICT,
         _ => StatusCode::SERVICE_UNAVAILABLE,
     };
     (status, error.to_string())

@@ -50,7 +50,7 @@ pub(crate) enum Lane {
     Raft(Rpc),
     /// A type of Raft message to a client agent, whose certificate does not have the servers' name.
     RaftToAgent(Rpc),
-    /// Checkpoints for client agents.
+    /// Checkpoints and comparisons for client agents.
     CheckpointToAgent,
     /// Everything else.
     General,
@@ -202,6 +202,24 @@ impl RpcClient {
     ) -> Result<Bytes, RpcError> {
         let request = message(to, path, Bytes::from(body))?;
         successful(to, self.request(to, lane, request, timeout).await?)
+    }
+
+    /// As [`Self::call`], from the leader to a server or read replica.
+    pub(crate) async fn call_member(
+        &self,
+        to: &Peer,
+        path: &str,
+        body: Vec<u8>,
+        timeout: Duration,
+    ) -> Result<Bytes, Unreachable> {
+        let address = self.addresses.of(to).ok_or_else(|| no_address(to))?;
+        let lane = if self.addresses.is_agent(to) { Lane::CheckpointToAgent } else { Lane::General };
+        let sent = async {
+            let mut request = message(address, path, Bytes::from(body))?;
+            self.address(&mut request, to);
+            successful(address, self.request(address, lane, request, timeout).await?)
+        };
+        sent.await.map_err(|error| self.refused(&error))
     }
 
     /// As [`Self::call`], with the token that the other node checks.

@@ -19,7 +19,7 @@ impl From<&callboard_consensus::Error> for RequestError {
 impl From<Error> for RequestError {
     fn from(error: Error) -> RequestError {
         match error {
-            Error::NoLeader => RequestError::Retry(error.to_string()),
+            Error::NoLeader | Error::Diverged => RequestError::Retry(error.to_string()),
             Error::Refused(refusal) => RequestError::Refused(refusal),
             Error::Propose(_) | Error::Forwarded(_) | Error::Behind | Error::Stopping => {
                 RequestError::OutcomeUnknown(error.to_string())

@@ -5,6 +5,7 @@
 //! | --- | --- | --- |
 //! | `/internal/raft/…` | a Raft message | servers |
 //! | `/internal/checkpoint` | a whole registry state, streamed | servers |
+//! | `/internal/compare` | the hash of a registry, or the finding that it differs | servers |
 //! | `/internal/begin` | the promise to start a cluster with a list of servers and no other | servers |
 //! | `/internal/write/…` | a log entry for the leader of a term to write | servers and client agents |
 //! | `/internal/propose` | the same for any term; release 0.3.0 sends it | servers and client agents |

@@ -123,7 +123,7 @@ fn find(seen: &RegistryView, wanted: &CacheKey, only_passing: bool) -> Arc<[Heal
 }
 
 /// The instances of a prepared query, which has its own rule for warnings and may have its own token.
-fn find_query(RegistryView { registry, access, acl }: &RegistryView, query: &str) -> Arc<[HealthyInstance]> {
+fn find_query(RegistryView { registry, access, acl, .. }: &RegistryView, query: &str) -> Arc<[HealthyInstance]> {
     let Ok(Some(Resolved { query, .. })) = registry.resolve_query(query) else { return Arc::default() };
     let captured = match acl {
         Some(acl) if !query.token.0.is_empty() => match acl.access(registry, Some(&Secret::new(&query.token.0))) {

@@ -110,7 +110,12 @@ impl Responder {
         if self.asks && Remote::knows_more(&asked.lookup) {
             return Step::Ask(from);
         }
-        self.rows.update((self.source)());
+        let view = (self.source)();
+        if view.diverged {
+            self.fail(request);
+            return Step::Send;
+        }
+        self.rows.update(view);
         let healthy = self.rows.healthy(&asked.lookup);
         let asker = Asker { agent: options.node.as_ref(), address: Some(from) };
         let (seen, dice) = (self.rows.seen(), &mut self.random);

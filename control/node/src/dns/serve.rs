@@ -38,7 +38,7 @@ pub async fn serve(
     let source = move || {
         let registry = cluster.registry();
         let access = acl.dns_access(&registry);
-        RegistryView::new(registry, access, &acl)
+        RegistryView { diverged: cluster.is_diverged(), ..RegistryView::new(registry, access, &acl) }
     };
     serve_from(Arc::new(source), remote, options, counters, udp, tcp, stop).await;
 }

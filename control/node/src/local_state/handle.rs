@@ -478,6 +478,6 @@ pub fn is_final(error: &Error) -> bool {
         }
         Error::Forwarded(reason) => reason.contains(DENIED),
         Error::Stopping => true,
-        Error::NoLeader | Error::Propose(_) | Error::Behind => false,
+        Error::NoLeader | Error::Propose(_) | Error::Behind | Error::Diverged => false,
     }
 }

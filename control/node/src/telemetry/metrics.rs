@@ -64,6 +64,7 @@ pub(super) struct StateGauges {
     pub(super) applied: Gauge<u64, AtomicU64>,
     pub(super) checkpoint: Gauge<u64, AtomicU64>,
     pub(super) is_leader: Gauge,
+    diverged: Gauge,
     pub(super) resident: Gauge,
     pub(super) open_files: Gauge,
     pub(super) open_files_max: Gauge,
@@ -214,6 +215,7 @@ impl StateGauges {
             self.checkpoint.clone(),
         );
         series.register("raft_is_leader", "1 while this node is the leader", self.is_leader.clone());
+        series.register("raft_diverged", "1 while the registry differs from the leader's", self.diverged.clone());
         series.register("process_resident_memory_bytes", "Resident memory", self.resident.clone());
         series.register("process_open_fds", "Open file descriptors", self.open_files.clone());
         series.register("process_max_fds", "Maximum number of open file descriptors", self.open_files_max.clone());
@@ -241,6 +243,7 @@ impl StateGauges {
         self.applied.set(status.applied);
         self.checkpoint.set(status.checkpoint);
         self.is_leader.set(i64::from(status.ready));
+        self.diverged.set(i64::from(cluster.is_diverged()));
         let own = callboard::check::process::read(std::process::id());
         self.resident.set(own.map_or(0, |own| own.memory as i64));
         // 0 where there is no /proc.

@@ -63,6 +63,9 @@ fn shown(api: &Api, info: &MemberInfo, status: MemberStatus) -> Value {
             tags[name] = json!(value);
         }
     }
+    if stated.diverged {
+        tags["diverged"] = json!("1");
+    }
     match info.role {
         MemberRole::Client => tags["role"] = json!("node"),
         MemberRole::Server { bootstrap, expect } => {

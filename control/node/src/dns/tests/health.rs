@@ -57,6 +57,7 @@ fn shared(registry: Registry, only_passing: bool) -> Shared {
             registry: registry.clone(),
             access: Access::unrestricted(),
             acl: None,
+            diverged: false,
         }),
         options: Arc::new(DnsOptions { only_passing, ..options() }),
         counters: Arc::default(),

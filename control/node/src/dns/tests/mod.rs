@@ -53,8 +53,12 @@ async fn start(registry: Registry, options: DnsOptions) -> Running {
         registry: registry.clone(),
         _stop: stop.clone().drop_guard(),
     };
-    let source: Source =
-        Arc::new(move || RegistryView { registry: registry.load_full(), access: Access::unrestricted(), acl: None });
+    let source: Source = Arc::new(move || RegistryView {
+        registry: registry.load_full(),
+        access: Access::unrestricted(),
+        acl: None,
+        diverged: false,
+    });
     tokio::spawn(serve_from(source, None, options, counters, vec![udp], vec![tcp], stop));
     running
 }
