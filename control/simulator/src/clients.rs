@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use callboard_control::identity::node_row;
-use callboard_control::registry::{Command, KvCondition, NodeUpdate, Outcome, Registration};
+use callboard_cluster::identity::node_row;
 use callboard_proto::api::query::Consistency;
 use callboard_proto::session::{SessionBehavior, SessionRow};
 use callboard_proto::text::Text;
 use callboard_proto::{Index, NodeName};
+use callboard_registry::{Command, KvCondition, NodeUpdate, Outcome, Registration};
 use parking_lot::Mutex;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
@@ -54,7 +54,9 @@ impl Clients {
     /// Returns whether there was a response.
     pub(crate) async fn write(&self, at: &Process, key: &'static str) -> bool {
         let new = self.history.lock().tick();
-        let old = at.cluster.registry().kv_get(key).filter(|_| fastrand::bool()).cloned();
+        // An index from before a recovery may belong to another value in the history that is kept.
+        let recovered = self.history.lock().recovered;
+        let old = at.cluster.registry().kv_get(key).filter(|old| old.flags > recovered && fastrand::bool()).cloned();
         let condition = old.as_ref().map_or(KvCondition::Always, |old| KvCondition::Cas(old.modified));
         let value = vec![b'v'; fastrand::usize(..100)].into();
         let command = Command::KvSet { key: key.into(), value, flags: new, condition };

@@ -26,8 +26,8 @@ pub(crate) struct Disk {
     contents: Vec<Content>,
     /// The maximum extra latency of an operation, in milliseconds.
     pub(crate) slowness: u64,
-    /// Whether no file can grow.
-    pub(crate) is_full: bool,
+    /// The maximum total length of the files.
+    pub(crate) capacity: Option<usize>,
     /// The number of changes after which the process dies.
     pub(crate) dies_after: Option<u32>,
 }
@@ -69,6 +69,22 @@ impl Disk {
         }
         // Damage happens at rest, when the system has written everything.
         self.contents.iter_mut().for_each(|content| content.synced.clone_from(&content.now));
+    }
+
+    /// The total length of the files.
+    pub(crate) fn used(&self) -> usize {
+        self.names.values().map(|number| self.contents[*number].now.len()).sum()
+    }
+
+    fn free(&self) -> Option<usize> {
+        self.capacity.map(|capacity| capacity.saturating_sub(self.used()))
+    }
+
+    /// Adds a durable file, as an operator does.
+    pub(crate) fn put(&mut self, name: &str, bytes: &[u8]) {
+        self.earlier_names.clear();
+        self.names.insert(name.to_owned(), self.contents.len());
+        self.contents.push(Content { now: bytes.to_vec(), synced: bytes.to_vec() });
     }
 
     fn change_names(&mut self) -> &mut Names {
@@ -139,6 +155,10 @@ impl Folder for Mount {
         Ok(())
     }
 
+    fn free_bytes(&self) -> Option<u64> {
+        self.disk.lock().free().map(|free| free as u64)
+    }
+
     fn latency(&self) -> Option<Duration> {
         Some(millis(1..4 + self.disk.lock().slowness))
     }
@@ -161,11 +181,10 @@ impl File for OpenFile {
     }
 
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        let Disk { contents, is_full, .. } = &mut *self.mount.change()?;
-        let (now, offset) = (&mut contents[self.number].now, offset as usize);
-        if !*is_full {
-            now.resize(now.len().max(offset + bytes.len()), 0);
-        }
+        let mut disk = self.mount.change()?;
+        let free = disk.free().unwrap_or(usize::MAX);
+        let (now, offset) = (&mut disk.contents[self.number].now, offset as usize);
+        now.resize((offset + bytes.len()).clamp(now.len(), now.len().saturating_add(free)), 0);
         let written = io::Write::write_all(&mut now.get_mut(offset..).unwrap_or_default(), bytes);
         written.map_err(|_| io::ErrorKind::StorageFull.into())
     }

@@ -52,6 +52,12 @@ impl Faults {
         Faults { nodes, network, kinds }
     }
 
+    /// Leaves out the faults that need a majority of other voters with the whole history.
+    pub(crate) fn after_recovery(mut self) -> Faults {
+        self.kinds.retain(|kind| !matches!(kind, Fault::RemoveServers | Fault::Damage));
+        self
+    }
+
     /// Causes a fault, half of the time at a leader.
     pub(crate) async fn cause(&self) {
         let mut nodes = self.nodes.clone();
@@ -80,7 +86,10 @@ impl Faults {
                 node.disk.lock().dies_after = Some(fastrand::u32(..30));
             }
             Fault::SlowDisk => node.disk.lock().slowness = [30, 300, 3000][fastrand::usize(..3)],
-            Fault::FullDisk => node.disk.lock().is_full = true,
+            Fault::FullDisk => {
+                let mut disk = node.disk.lock();
+                disk.capacity = Some(disk.used() + if fastrand::bool() { 0 } else { fastrand::usize(..4000) });
+            }
             Fault::StepClock => system::step_wall_clock(),
             Fault::Pause => {
                 let pause = millis(100..1500);
@@ -109,7 +118,7 @@ impl Faults {
         *self.network.links.lock() = Links::default();
         for node in &self.nodes {
             let mut disk = node.disk.lock();
-            (disk.slowness, disk.is_full, disk.dies_after) = (0, false, None);
+            (disk.slowness, disk.capacity, disk.dies_after) = (0, None, None);
         }
     }
 
@@ -127,7 +136,7 @@ impl Faults {
     }
 
     /// Replaces the cut links.
-    fn separate(&self, these: &[Arc<Node>], those: &[Arc<Node>]) {
+    pub(crate) fn separate(&self, these: &[Arc<Node>], those: &[Arc<Node>]) {
         self.network.links.lock().cut.clear();
         self.cut(these, those);
         self.cut(those, these);

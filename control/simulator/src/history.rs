@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use callboard_control::registry::Registry;
+use callboard_registry::Registry;
 use tracing::debug;
 
 use crate::checker::{Event, Model, is_linearizable};
@@ -43,6 +43,8 @@ impl Model for Operation {
 #[derive(Default)]
 pub(crate) struct History {
     clock: u64,
+    /// The clock at the last recovery, after which a key may have any earlier value.
+    pub(crate) recovered: u64,
     events: BTreeMap<&'static str, Vec<Event<Operation>>>,
 }
 
@@ -51,6 +53,11 @@ impl History {
     pub(crate) fn tick(&mut self) -> u64 {
         self.clock += 1;
         self.clock
+    }
+
+    /// The empty history that follows a recovery.
+    pub(crate) fn after_recovery(&self) -> History {
+        History { clock: self.clock, recovered: self.clock, events: BTreeMap::new() }
     }
 
     pub(crate) fn record(&mut self, key: &'static str, sent: u64, op: Operation, is_answered: bool) {
@@ -62,7 +69,14 @@ impl History {
     /// Returns the number of requests that got a response.
     pub(crate) fn check(&self) -> usize {
         for (key, events) in &self.events {
-            assert!(is_linearizable::<Operation>(0, events), "the history of key {key} is not linearizable");
+            let first = events.iter().find_map(|event| match event.op {
+                Operation::Read(value) if value <= self.recovered => Some(value),
+                _ => None,
+            });
+            assert!(
+                is_linearizable::<Operation>(first.unwrap_or(0), events),
+                "the history of key {key} is not linearizable"
+            );
         }
         self.events.values().flatten().filter(|event| event.answered.is_some()).count()
     }

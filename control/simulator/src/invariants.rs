@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use callboard_control::registry::Registry;
 use callboard_proto::Index;
 use callboard_proto::text::Text;
+use callboard_registry::Registry;
 
 use crate::history::{KEYS, value};
 use crate::node::{Node, Process};
@@ -15,8 +15,8 @@ use crate::system::elapsed;
 #[derive(Default)]
 pub(crate) struct Invariants {
     nodes: Vec<Observed>,
-    /// The keys and sessions at each index that a registry has shown.
-    contents: BTreeMap<Index, ([u64; KEYS.len()], Vec<Text>)>,
+    /// The whole state at each index that a registry has shown.
+    contents: BTreeMap<Index, Vec<u8>>,
     /// For each session, the index of its creation and the time until which its holder may rely on it.
     pub(crate) leases: BTreeMap<Text, (Index, Duration)>,
     pub(crate) steps: u64,
@@ -31,8 +31,10 @@ struct Observed {
 }
 
 impl Invariants {
-    pub(crate) fn observe(&mut self, node: &Arc<Node>) {
-        self.nodes.push(Observed { node: node.clone(), last: None, led: 0 });
+    /// Starts to observe a new or recovered cluster.
+    pub(crate) fn observe(&mut self, nodes: &[Arc<Node>]) {
+        let nodes = nodes.iter().map(|node| Observed { node: node.clone(), last: None, led: 0 }).collect();
+        *self = Invariants { nodes, steps: self.steps, ..Invariants::default() };
     }
 
     pub(crate) fn check(&mut self) {
@@ -45,6 +47,15 @@ impl Invariants {
             if process.cluster.is_leader() {
                 *led = term;
             }
+            // The history of a server counts from its first entry after a recovery.
+            if process.cluster.is_recovering() {
+                *last = None;
+                continue;
+            }
+            if process.cluster.is_diverged() {
+                assert!(last.is_none(), "{name} has stopped serving although it had the history of the cluster");
+                continue;
+            }
             let index = registry.index();
             let before = last.replace((process.clone(), index)).filter(|(last, _)| Arc::ptr_eq(last, &process));
             match before {
@@ -53,9 +64,9 @@ impl Invariants {
                 None => {}
             }
             assert!(*process.watched.lock() == value(&registry, KEYS[0]), "a blocked reader of {name} was not woken");
-            let content = content(&registry);
+            let content = checkpoint(&registry);
             let known = self.contents.entry(index).or_insert_with(|| content.clone());
-            assert!(*known == content, "two registries differ at index {index}\n{name} has {content:?}, not {known:?}");
+            assert!(*known == content, "two registries differ at index {index}\n{name} has {registry:?}");
             for (id, (created, until)) in &self.leases {
                 let has_ended = index >= *created && registry.session(id).is_none();
                 assert!(!has_ended || elapsed() >= *until, "session {id} ended before its TTL, at {until:?}");
@@ -64,6 +75,8 @@ impl Invariants {
     }
 }
 
-fn content(registry: &Registry) -> ([u64; KEYS.len()], Vec<Text>) {
-    (KEYS.map(|key| value(registry, key)), registry.sessions().map(|session| session.id.clone()).collect())
+pub(crate) fn checkpoint(registry: &Registry) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    registry.write_to(&mut bytes).expect("memory can be written");
+    bytes
 }

@@ -12,6 +12,7 @@ mod history;
 mod invariants;
 mod network;
 mod node;
+mod recovery;
 mod scenario;
 mod search;
 mod system;

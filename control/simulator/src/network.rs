@@ -9,8 +9,8 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use callboard_cluster::sockets::{Datagrams, Dialer, Listener, Stream};
 use callboard_consensus::transport::BoxFuture;
-use callboard_control::cluster::sockets::{Datagrams, Dialer, Listener, Stream};
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, duplex, split};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};

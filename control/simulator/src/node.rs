@@ -6,16 +6,17 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use callboard_consensus::{Options, Role};
-use callboard_control::acl::SharedTokens;
-use callboard_control::cluster::{
-    self, BootstrapMode, Cluster, ClusterOptions, GossipOptions, GossipSockets, Keyring, KeyringOptions, RpcHandlers,
-    RpcServer, retry_join,
+use callboard_cluster::acl::SharedTokens;
+use callboard_cluster::{
+    self as cluster, BootstrapMode, Cluster, ClusterOptions, GossipOptions, GossipSockets, Keyring, KeyringOptions,
+    RpcHandlers, RpcServer, retry_join,
 };
-use callboard_control::registry::{AutopilotSettings, Topic};
-use callboard_control::session::{self, SessionSettings, Sessions};
+use callboard_consensus::{Options, Role};
+use callboard_node::session::{self, SessionSettings, Sessions};
 use callboard_proto::NodeName;
+use callboard_registry::{AutopilotSettings, Topic};
 use parking_lot::Mutex;
+use tokio::sync::watch;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use tracing::info;
@@ -23,6 +24,9 @@ use tracing::info;
 use crate::disk::{Disk, Mount};
 use crate::history::{KEYS, value};
 use crate::network::{Interface, Network};
+
+/// The pause before a server starts again on a full disk.
+const RESTART_DELAY: Duration = Duration::from_millis(200);
 
 /// The state that all servers of a run share.
 pub(crate) struct Setup {
@@ -37,6 +41,8 @@ pub(crate) struct Node {
     pub(crate) disk: Arc<Mutex<Disk>>,
     /// The outage that follows the next death of the process.
     pub(crate) outage: Mutex<Outage>,
+    /// Whether the operator keeps the server from starting.
+    pub(crate) switched_off: watch::Sender<bool>,
     process: Mutex<Option<Arc<Process>>>,
 }
 
@@ -73,8 +79,8 @@ fn ip(number: u8) -> IpAddr {
 impl Node {
     pub(crate) fn start(number: u8, setup: &Arc<Setup>) -> Arc<Node> {
         let name = NodeName::parse(&format!("s{number}")).expect("it is a name");
-        let (disk, outage, process) = Default::default();
-        let node = Arc::new(Node { name, ip: ip(number), disk, outage, process });
+        let (disk, outage, switched_off, process) = Default::default();
+        let node = Arc::new(Node { name, ip: ip(number), disk, outage, switched_off, process });
         tokio::spawn(node.clone().supervise(setup.clone()));
         node
     }
@@ -102,8 +108,11 @@ impl Node {
                 Effect::Damage => self.disk.lock().damage(),
             }
             sleep(outage.length).await;
-            let mut disk = self.disk.lock();
-            (disk.dies_after, disk.is_full) = (outage.again_after, false);
+            if self.disk.lock().capacity.is_some() {
+                sleep(RESTART_DELAY).await;
+            }
+            self.switched_off.subscribe().wait_for(|off| !off).await.expect("the node has the sender");
+            self.disk.lock().dies_after = outage.again_after;
         }
     }
 

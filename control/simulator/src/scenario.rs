@@ -15,8 +15,9 @@ use tracing_subscriber::fmt::time::uptime;
 use crate::clients::Clients;
 use crate::faults::Faults;
 use crate::history::KEYS;
-use crate::invariants::Invariants;
+use crate::invariants::{Invariants, checkpoint};
 use crate::node::{Node, Process, Setup};
+use crate::recovery;
 use crate::system::{self, elapsed, millis};
 
 /// The number of faults in a run.
@@ -67,39 +68,71 @@ async fn scenario(invariants: &Arc<Mutex<Invariants>>) -> usize {
     let size = [1, 3, 3, 3, 3, 3, 3, 5][fastrand::usize(..8)];
     let setup = Arc::new(Setup { network: Arc::default(), size, consensus });
     let nodes: Vec<Arc<Node>> = (1..=size).map(|number| Node::start(number, &setup)).collect();
-    nodes.iter().for_each(|node| invariants.lock().observe(node));
+    invariants.lock().observe(&nodes);
     let clients = Clients::default();
     until_all(&nodes, "does not accept its first write", async |at| clients.write(at, KEYS[0]).await).await;
 
+    let faults = |nodes: &[Arc<Node>]| Faults::new(nodes.to_vec(), setup.network.clone());
+    let answers = endure(&nodes, &clients, faults(&nodes), FAULTS, invariants).await;
+    if size == 1 || (size == 3 && fastrand::u8(..4) > 0) {
+        return answers;
+    }
+
+    let clients = Clients { history: clients.history, ..Clients::default() };
+    let load = start_load(&nodes, &clients, invariants);
+    recovery::lose_cluster(&nodes, &faults(&nodes)).await;
+    clients.stop.cancel();
+    load.join_all().await;
+    let answers = clients.history.lock().check();
+    let history = Arc::new(Mutex::new(clients.history.lock().after_recovery()));
+    let (survivors, clients) = (recovery::recover(&nodes), Clients { history, ..Clients::default() });
+    invariants.lock().observe(&survivors);
+    answers + endure(&survivors, &clients, faults(&survivors).after_recovery(), FAULTS / 2, invariants).await
+}
+
+fn start_load(nodes: &[Arc<Node>], clients: &Clients, invariants: &Arc<Mutex<Invariants>>) -> JoinSet<()> {
     let mut load = JoinSet::new();
-    for node in &nodes {
+    for node in nodes {
         load.spawn(clients.clone().run(node.clone(), true));
         load.spawn(clients.clone().run(node.clone(), false));
     }
-    load.spawn(clients.clone().hold_sessions(nodes.clone(), invariants.clone()));
-    let faults = Faults::new(nodes.clone(), setup.network.clone());
-    for _ in 0..FAULTS {
+    load.spawn(clients.clone().hold_sessions(nodes.to_vec(), invariants.clone()));
+    load
+}
+
+/// Causes `count` faults under load, and waits until the cluster is whole again. Returns the number of responses.
+async fn endure(
+    nodes: &[Arc<Node>],
+    clients: &Clients,
+    faults: Faults,
+    count: usize,
+    invariants: &Arc<Mutex<Invariants>>,
+) -> usize {
+    let load = start_load(nodes, clients, invariants);
+    for _ in 0..count {
         faults.cause().await;
         // Some faults arrive during the recovery from the previous one.
         sleep(millis(if fastrand::u8(..3) == 0 { 0..20 } else { 100..1600 })).await;
     }
     info!("the faults end");
     faults.heal();
-    tokio::spawn(faults.restart_removed());
+    let operator = tokio::spawn(faults.restart_removed());
     clients.stop.cancel();
     load.join_all().await;
 
     for key in KEYS {
-        until_all(&nodes, "does not serve reads again", async |at| clients.read(at, key).await).await;
+        until_all(nodes, "does not serve reads again", async |at| clients.read(at, key).await).await;
     }
-    until_all(&nodes, "does not accept writes again", async |at| clients.write(at, KEYS[0]).await).await;
+    until_all(nodes, "does not accept writes again", async |at| clients.write(at, KEYS[0]).await).await;
     let is_whole = async |at: &Process| {
         let status = at.cluster.status();
         status.settled && status.voters.len() == nodes.len() && !at.cluster.is_repairing()
     };
-    until_all(&nodes, "does not return to a cluster in which all vote", is_whole).await;
-    let is_equal = async |at: &Process| nodes[0].process().is_some_and(|first| checkpoint(&first) == checkpoint(at));
-    until_all(&nodes, "keeps another registry than the first server", is_equal).await;
+    until_all(nodes, "does not return to a cluster in which all vote", is_whole).await;
+    operator.abort();
+    let state = |at: &Process| checkpoint(&at.cluster.registry());
+    let is_equal = async |at: &Process| nodes[0].process().is_some_and(|first| state(&first) == state(at));
+    until_all(nodes, "keeps another registry than the first server", is_equal).await;
     clients.history.lock().check()
 }
 
@@ -118,10 +151,4 @@ async fn until_all(nodes: &[Arc<Node>], failure: &str, holds: impl AsyncFn(&Proc
             sleep(Duration::from_millis(100)).await;
         }
     }
-}
-
-fn checkpoint(of: &Process) -> Vec<u8> {
-    let mut bytes = Vec::new();
-    of.cluster.registry().write_to(&mut bytes).expect("memory can be written");
-    bytes
 }
