@@ -41,18 +41,26 @@ struct Summing<W> {
     to: W,
     hash: XxHash3_64,
     len: u64,
+    /// The last error of `to`, which the serializer of a machine may replace with one of its own.
+    failure: Option<io::Error>,
+}
+
+impl<W> Summing<W> {
+    fn keep(&mut self, error: &io::Error) {
+        self.failure = Some(io::Error::new(error.kind(), error.to_string()));
+    }
 }
 
 impl<W: Write> Write for Summing<W> {
     fn write(&mut self, buf: &[u8]) -> io::Result<usize> {
-        let n = self.to.write(buf)?;
+        let n = self.to.write(buf).inspect_err(|error| self.keep(error))?;
         self.hash.write(&buf[..n]);
         self.len += n as u64;
         Ok(n)
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        self.to.flush()
+        self.to.flush().inspect_err(|error| self.keep(error))
     }
 }
 
@@ -62,7 +70,7 @@ pub(crate) fn write(
     meta: &Meta,
     state: impl FnOnce(&mut dyn Write) -> io::Result<()>,
 ) -> io::Result<u64> {
-    let mut to = Summing { to, hash: XxHash3_64::new(), len: 0 };
+    let mut to = Summing { to, hash: XxHash3_64::new(), len: 0, failure: None };
     let meta = postcard::to_stdvec(meta).map_err(io::Error::other)?;
     let meta_len = u32::try_from(meta.len()).map_err(io::Error::other)?;
     to.write_all(MAGIC)?;
@@ -71,7 +79,7 @@ pub(crate) fn write(
     to.write_all(&meta)?;
     // A machine writes many short pieces, and the checksum has a cost for each.
     let mut buffered = BufWriter::with_capacity(COPY_LEN, &mut to);
-    state(&mut buffered)?;
+    state(&mut buffered).map_err(|error| buffered.get_mut().failure.take().unwrap_or(error))?;
     buffered.into_inner().map_err(IntoInnerError::into_error)?;
     let sum = to.hash.finish();
     to.write_all(&sum.to_le_bytes())?;
