@@ -82,6 +82,11 @@ impl State {
         Some(Self::new(self.machine.take()?, Meta::default(), Arc::clone(&self.checkpoints), Arc::clone(&self.applied)))
     }
 
+    /// Whether the content of the machine belongs to a discarded history.
+    fn is_discarded(&self) -> bool {
+        self.last.is_none() && *self.applied.diverged.borrow()
+    }
+
     /// The last entry applied.
     pub(crate) fn last(&self) -> Option<LogId> {
         self.last
@@ -101,7 +106,9 @@ impl State {
     pub(crate) fn freeze_as(&self, membership: Membership) -> Builder {
         Builder {
             meta: Meta { last_log_id: self.last, last_membership: membership },
-            state: Mutex::new(self.machine.as_ref().map(|machine| machine.checkpoint())),
+            state: Mutex::new(
+                self.machine.as_ref().filter(|_| !self.is_discarded()).map(|machine| machine.checkpoint()),
+            ),
             checkpoints: Arc::clone(&self.checkpoints),
             finished: None,
         }
@@ -114,8 +121,9 @@ impl State {
 
     /// Applies entries in order and returns one response per entry; entries that are not proposals get an empty one.
     pub(crate) fn apply_batch(&mut self, entries: &[Entry]) -> io::Result<Vec<Vec<u8>>> {
+        let is_discarded = self.is_discarded();
         let machine = self.machine.as_deref_mut().ok_or_else(|| io::Error::other("the state is being restored"))?;
-        if self.last.is_none() && *self.applied.diverged.borrow() {
+        if is_discarded {
             // The leader sends its whole log instead of a checkpoint.
             machine.clear()?;
             self.applied.end_divergence();
