@@ -6,7 +6,7 @@
 use openraft::async_runtime::WatchReceiver as _;
 use tokio::sync::watch;
 
-use crate::checkpoint_transfer::CheckpointReader;
+use crate::checkpoint::CheckpointReader;
 use crate::codec::encode;
 use crate::error::Error;
 use crate::raft::Raft;

@@ -64,7 +64,8 @@ mod timers;
 pub mod transport;
 mod types;
 
-pub use checkpoint_transfer::{CheckpointReader, CheckpointReceiver};
+pub use checkpoint::CheckpointReader;
+pub use checkpoint_transfer::CheckpointReceiver;
 pub use data_dir::OUTDATED;
 pub use error::Error;
 pub use long_work::long_work;

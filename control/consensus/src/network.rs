@@ -15,8 +15,7 @@ use openraft::{BasicNode, LogIdOptionExt as _, OptionalSend, RaftNetworkFactory,
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::checkpoint::{Checkpoint, Snapshot};
-use crate::checkpoint_transfer::CheckpointReader;
+use crate::checkpoint::{Checkpoint, CheckpointReader, Snapshot};
 use crate::codec::{decode, encode};
 use crate::log::LogStore;
 use crate::status::Peer;

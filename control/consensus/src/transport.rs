@@ -7,7 +7,7 @@
 use std::pin::Pin;
 use std::time::Duration;
 
-use crate::checkpoint_transfer::CheckpointReader;
+use crate::checkpoint::CheckpointReader;
 use crate::status::Peer;
 
 /// A boxed future, as a transport returns it.

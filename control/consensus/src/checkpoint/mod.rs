@@ -5,10 +5,12 @@
 mod file;
 mod format;
 mod incoming;
+mod reader;
 mod spill;
 mod store;
 
 pub(crate) use file::{Checkpoint, Snapshot};
 pub(crate) use incoming::Incoming;
+pub use reader::CheckpointReader;
 pub(crate) use spill::spill_directories;
 pub(crate) use store::CheckpointStore;
