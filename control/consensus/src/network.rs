@@ -15,8 +15,7 @@ use openraft::{BasicNode, LogIdOptionExt as _, OptionalSend, RaftNetworkFactory,
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::checkpoint::{Checkpoint, Snapshot};
-use crate::checkpoint_transfer::CheckpointReader;
+use crate::checkpoint::{Checkpoint, CheckpointReader, Snapshot};
 use crate::codec::{decode, encode};
 use crate::log::LogStore;
 use crate::status::Peer;
@@ -24,6 +23,7 @@ use crate::transport::{Rpc, Transport, Unreachable};
 use crate::types::{Types, Vote};
 
 /// Creates a client for each peer.
+#[derive(Clone)]
 pub(crate) struct Network {
     pub(crate) transport: Option<Arc<dyn Transport>>,
     /// How long a follower may take to store entries. The engine's limit is less than a heartbeat interval, which a busy
