@@ -10,7 +10,7 @@ use super::handle::Client;
 use crate::balance::{PickRequest, Policy};
 use crate::call::{ConnectSettings, Connector, ServiceStream};
 use crate::error::Error;
-use crate::net::Address;
+use crate::net::{Address, RequestBody};
 use crate::registry::{ApiResponse, Idempotency, StreamedResponse};
 
 impl Client {
@@ -57,6 +57,14 @@ impl Client {
         timeout: Duration,
     ) -> Result<StreamedResponse, Error> {
         self.api().transport.open(&method, target, &body.into(), timeout).await
+    }
+
+    /// Sends a PUT request as [`Self::request_within`], with a body that is read while it is sent, such as a snapshot.
+    ///
+    /// # Errors
+    /// When the body fails, or no complete response arrived in time.
+    pub async fn upload(&self, target: &str, body: impl RequestBody, timeout: Duration) -> Result<ApiResponse, Error> {
+        self.api().transport.upload(target, body, timeout).await
     }
 
     /// Opens a TCP connection to an endpoint of a service, with the default policy and one retry budget for all

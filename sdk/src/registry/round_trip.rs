@@ -13,7 +13,7 @@ use hyper::body::Incoming;
 use super::api_request::{ApiRequest, ApiResponse, Failure, Idempotency, RequestKind};
 use super::servers::Server;
 use super::streamed_response::StreamedResponse;
-use crate::net::{Address, Bounds, Pool, PooledConnection, Protocol, ReplayBody};
+use crate::net::{Address, Bounds, Pool, PooledConnection, Protocol, ReplayBody, RequestBody};
 
 /// Maximum size of a response in bytes: a hundred thousand instances with their checks.
 const RESPONSE_MAX: usize = 256 << 20;
@@ -118,6 +118,21 @@ impl Credentials {
         }
     }
 
+    /// Sends a request with a streamed body in place of its own, and reads the complete response.
+    pub(super) async fn upload<B: RequestBody>(
+        &self,
+        mut connection: PooledConnection<u32, B>,
+        server: &Server,
+        request: ApiRequest<'_>,
+        body: B,
+    ) -> Result<ApiResponse, Failure> {
+        let head = self.http_request(&server.address, connection.protocol(), request);
+        let sent = head.map_err(|error| request.unusable(error.into()))?.map(|_| ReplayBody::new(body));
+        let response = connection.send(sent).await;
+        let response = response.map_err(|error| request.unreachable(server, false, error.cause.into()))?;
+        whole(connection, response, server, request).await
+    }
+
     fn http_request(
         &self,
         address: &Address,
@@ -156,8 +171,8 @@ pub(super) fn is_change_stream(headers: &HeaderMap) -> bool {
 }
 
 /// Reads the rest of a response.
-pub(super) async fn whole<K>(
-    connection: PooledConnection<K, Full<Bytes>>,
+pub(super) async fn whole<K, B: RequestBody>(
+    connection: PooledConnection<K, B>,
     response: Response<Incoming>,
     server: &Server,
     request: ApiRequest<'_>,

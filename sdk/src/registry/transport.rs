@@ -346,6 +346,31 @@ impl Transport {
         self.open_any(ApiRequest { method, target, body, idempotency, timeout, kind }).await
     }
 
+    /// Sends a PUT request with a streamed body to the first reachable server, once.
+    pub(crate) async fn upload(
+        &self,
+        target: &str,
+        streamed: impl net::RequestBody,
+        timeout: Duration,
+    ) -> Result<ApiResponse, Error> {
+        let (idempotency, kind) = (Idempotency::Unsafe, RequestKind::Other);
+        let request = ApiRequest { method: &Method::PUT, target, body: &Bytes::new(), idempotency, timeout, kind };
+        self.servers.refresh(false).await;
+        let (pool, mut last) = (Pool::new(self.pool.settings().clone()), Error::Closed);
+        for server in self.servers.order(false) {
+            match pool.lease_fresh(server.id, server.address.authority(), server.socket, net::Bounds::NONE).await {
+                Ok(connection) => {
+                    let sent = self.credentials.upload(connection, &server, request, streamed);
+                    let late =
+                        |_| Error::Timeout { doing: request.doing(), server: server.to_string(), after: timeout };
+                    return tokio::time::timeout(timeout, sent).await.map_err(late)?.map_err(|failure| failure.error);
+                }
+                Err(error) => last = request.unreachable(&server, true, error.into()).error,
+            }
+        }
+        Err(last)
+    }
+
     /// Opens a presence and returns it with its ID; none if the server offers none.
     pub(crate) async fn open_presence(&self, timeout: Duration) -> Result<Option<(u64, StreamedResponse)>, Error> {
         let (method, target, body) = (&Method::GET, "/v1/agent/presence", &Bytes::new());
