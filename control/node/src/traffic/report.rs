@@ -1,5 +1,6 @@
 //! Adds summaries up to rates and percentiles, as far as a reader may see them.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
@@ -10,7 +11,14 @@ use serde::{Deserialize, Serialize};
 
 use super::counts::{Counts, LastCalls, SAMPLE};
 use super::problem::{CallProblem, InstanceCalls, has_failures, judge};
-use super::table::TrafficTable;
+use super::table::{PAIRS_MAX, TrafficTable};
+
+/// The maximum number of services in a report.
+const SERVICE_ROWS_MAX: usize = 10_000;
+/// The maximum number of endpoints of a service in a report.
+const ENDPOINT_ROWS_MAX: usize = 10_000;
+/// The maximum number of problems in a report.
+const PROBLEMS_MAX: usize = 1_000;
 
 /// The calls in the last summary of each process.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
@@ -25,7 +33,7 @@ pub struct TrafficReport {
     /// The services that need attention, the critical ones first. Missing if the leader's release does not judge calls.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub problems: Option<Vec<CallProblem>>,
-    /// Whether calls are missing, because a summary or the leader's table was full.
+    /// Whether calls are missing, because a summary, the leader's table or this report was full.
     pub incomplete: bool,
 }
 
@@ -142,19 +150,31 @@ pub fn report(
     let mut services: BTreeMap<&str, ServiceSum<'_>> = BTreeMap::new();
     let mut edges: BTreeMap<(&str, &str), Sum<'_>> = BTreeMap::new();
     let mut report = TrafficReport { incomplete: table.full.is_some(), ..TrafficReport::default() };
-    for ((caller, service), pair) in table.pairs.iter().filter(|((caller, service), _)| is_shown(caller, service)) {
-        edges.entry((caller, service)).or_default();
-        services.entry(service).or_default().last.push(&pair.last);
-    }
+    let mut shown = Vec::new();
     for summary in table.summaries.values().map(|stored| &stored.summary) {
+        report.incomplete |= summary.omitted > 0 && is(selection.caller, &summary.caller);
+        let selected = summary.services.iter().filter(|calls| is_shown(&summary.caller, &calls.service));
+        shown.extend(selected.map(|calls| (summary, calls)));
+    }
+    // Rows are given out in this order until the report is full.
+    shown.sort_by_cached_key(|(_, calls)| {
+        Reverse((calls.errors.saturating_add(calls.unanswered), calls.endpoints.iter().any(is_troubled), calls.calls))
+    });
+    for (summary, calls) in shown {
         let (caller, seconds) = (summary.caller.as_str(), f64::from(summary.period_ms) / 1000.0);
-        report.incomplete |= summary.omitted > 0 && is(selection.caller, caller);
-        for calls in summary.services.iter().filter(|calls| is_shown(caller, &calls.service)) {
-            edges.entry((caller, &calls.service)).or_default().add(calls, seconds);
-            let service = services.entry(&calls.service).or_default();
-            service.all.add(calls, seconds);
-            service.listed.push((caller, seconds, &calls.endpoints));
+        let Some(service) = row(&mut services, &calls.service, SERVICE_ROWS_MAX, &mut report.incomplete) else {
+            continue;
+        };
+        service.all.add(calls, seconds);
+        service.listed.push((caller, seconds, &calls.endpoints));
+        if let Some(edge) = row(&mut edges, (caller, &calls.service), PAIRS_MAX, &mut report.incomplete) {
+            edge.add(calls, seconds);
         }
+    }
+    for ((caller, name), pair) in table.pairs.iter().filter(|((caller, service), _)| is_shown(caller, service)) {
+        let Some(service) = row(&mut services, name, SERVICE_ROWS_MAX, &mut report.incomplete) else { continue };
+        service.last.push(&pair.last);
+        row(&mut edges, (caller, name), PAIRS_MAX, &mut report.incomplete);
     }
     report.edges = edges.iter().map(|((caller, service), sum)| sum.figures(caller, service)).collect();
     let mut problems = Vec::new();
@@ -164,7 +184,7 @@ pub fn report(
         if selection.service.is_none() && !has_failures(sample) && service.all.ejected.is_empty() {
             continue;
         }
-        let endpoints = service.endpoints();
+        let endpoints = service.endpoints(&mut report.incomplete);
         if selection.service.is_some() {
             let readable = endpoints.iter().filter(|((_, node), _)| may_read_node(node));
             report.endpoints.extend(readable.map(|((id, node), sum)| sum.figures(id, node)));
@@ -176,7 +196,25 @@ pub fn report(
         problems.extend(judge(name, sample, &instances.collect::<Vec<_>>(), may_read_node));
     }
     problems.sort_by_key(|problem| !problem.critical);
+    report.incomplete |= problems.len() > PROBLEMS_MAX;
+    problems.truncate(PROBLEMS_MAX);
     TrafficReport { problems: Some(problems), ..report }
+}
+
+/// The row of a key. A new one is added unless there are `max` rows; then the report is incomplete.
+fn row<'r, K: Ord, V: Default>(
+    rows: &'r mut BTreeMap<K, V>,
+    key: K,
+    max: usize,
+    incomplete: &mut bool,
+) -> Option<&'r mut V> {
+    let row = if rows.len() < max { Some(rows.entry(key).or_default()) } else { rows.get_mut(&key) };
+    *incomplete |= row.is_none();
+    row
+}
+
+fn is_troubled(endpoint: &EndpointCalls) -> bool {
+    endpoint.ejected.is_some() || endpoint.errors > 0 || endpoint.unanswered > 0
 }
 
 /// Calls a second by outcome, and their numbers.
@@ -223,12 +261,16 @@ impl<'a> ServiceSum<'a> {
         if earlier.calls() > present.calls() { earlier } else { present }
     }
 
-    /// By ID and node.
-    fn endpoints(&self) -> BTreeMap<(&'a str, &'a str), EndpointSum<'a>> {
+    /// By ID and node. If there are too many, those that fail or are ejected are kept.
+    fn endpoints(&self, incomplete: &mut bool) -> BTreeMap<(&'a str, &'a str), EndpointSum<'a>> {
         let mut sums: BTreeMap<_, EndpointSum<'a>> = BTreeMap::new();
+        let key = |endpoint: &'a EndpointCalls| (endpoint.id.as_str(), endpoint.node.as_str());
+        for endpoint in self.listed.iter().flat_map(|(_, _, endpoints)| *endpoints).filter(|at| is_troubled(at)) {
+            row(&mut sums, key(endpoint), ENDPOINT_ROWS_MAX, incomplete);
+        }
         for &(caller, seconds, endpoints) in &self.listed {
             for endpoint in endpoints {
-                let sum = sums.entry((endpoint.id.as_str(), endpoint.node.as_str())).or_default();
+                let Some(sum) = row(&mut sums, key(endpoint), ENDPOINT_ROWS_MAX, incomplete) else { continue };
                 sum.rates.add(endpoint.calls, endpoint.errors, endpoint.unanswered, seconds);
                 if let Some(cause) = endpoint.ejected {
                     *sum.ejections.entry((caller, cause)).or_default() += 1;

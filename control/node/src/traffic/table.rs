@@ -14,8 +14,8 @@ use super::counts::{Counts, LastCalls};
 
 /// The maximum memory of all summaries, in bytes.
 const SIZE_MAX: usize = 64 << 20;
-/// The maximum number of pairs of caller and service that stay listed without calls.
-const PAIRS_MAX: usize = 20_000;
+/// The maximum number of pairs of caller and service that are remembered, and that a report lists.
+pub(super) const PAIRS_MAX: usize = 20_000;
 /// How long a pair without calls stays listed.
 const PAIR_KEPT: Duration = Duration::from_secs(300);
 /// The interval grows by this for each process, so that the leader gets about 200 summaries a second at most.
