@@ -4,8 +4,8 @@ use clap::{Args, Subcommand};
 use serde_json::Value;
 
 use crate::client::{ClientFlags, Target};
-use crate::error::{CommandResult, Failure, Kind};
-use crate::input::file_text;
+use crate::error::{CommandResult, Failure};
+use crate::input::{file_text, parse_json};
 use crate::output::{print_json, print_line};
 
 /// Manage the CA
@@ -50,9 +50,7 @@ pub(crate) async fn run(ca: Ca) -> CommandResult {
             print_json(&found)?;
         }
         CaCommand::SetConfig(flags) => {
-            let read: Result<Value, _> = serde_json::from_str(&file_text(&flags.config_file)?);
-            let wrong = |error| Failure::caused_by(Kind::Usage, format!("reading {}", flags.config_file), &error);
-            let mut body = read.map_err(wrong)?;
+            let mut body = parse_json(&format!("reading {}", flags.config_file), &file_text(&flags.config_file)?)?;
             if !body.is_object() {
                 return Err(Failure::usage(format!("{} contains no JSON object", flags.config_file)));
             }

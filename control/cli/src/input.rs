@@ -1,11 +1,15 @@
 //! Reads the input of a command: arguments, files and standard input. The size is bounded.
 
 use callboard_node::text::encoding::decode;
+use callboard_proto::hcl::{CONTAINERS_MAX, check_json_size};
+use serde_json::Value;
 
 use crate::error::{Failure, Kind};
 
 /// The maximum size of the input, in bytes.
 const INPUT_MAX: u64 = 64 << 20;
+/// The maximum number of rows in a document.
+const ROWS_MAX: usize = 1_000_000;
 
 /// Resolves an argument: `@FILE` reads the file, `-` reads standard input, and anything else is literal.
 pub(crate) fn data(word: &str) -> Result<Vec<u8>, Failure> {
@@ -24,6 +28,43 @@ pub(crate) fn file_text(path: &str) -> Result<String, Failure> {
 /// The text that an argument stands for, as with [`data`].
 pub(crate) fn argument_text(word: &str) -> Result<String, Failure> {
     text(if word.starts_with('@') || word == "-" { word } else { "the argument" }, data(word)?)
+}
+
+/// Parses JSON with a bounded number of values. `doing` begins the message of an error.
+pub(crate) fn parse_json(doing: &str, text: &str) -> Result<Value, Failure> {
+    check_json_size(text).map_err(|error| Failure::caused_by(Kind::Usage, doing, &error))?;
+    serde_json::from_str(text).map_err(|error| Failure::caused_by(Kind::Usage, doing, &error))
+}
+
+/// Bounds the memory for a JSON document before it is parsed: the number of its rows, which lie within `depth` lists and
+/// objects, and the values of each row.
+pub(crate) fn check_rows(text: &str, depth: usize) -> Result<(), Failure> {
+    let check = |row: &str| match row.len() > CONTAINERS_MAX {
+        true => check_json_size(row).map_err(|error| Failure::caused_by(Kind::Usage, "reading a row", &error)),
+        false => Ok(()),
+    };
+    let (mut level, mut rows, mut start, mut is_quoted) = (0_usize, 1, 0, false);
+    let mut bytes = text.bytes().enumerate();
+    while let Some((at, byte)) = bytes.next() {
+        match byte {
+            b'"' => is_quoted = !is_quoted,
+            b'\\' => _ = bytes.next(),
+            _ if is_quoted => {}
+            b'[' | b'{' => level += 1,
+            b']' | b'}' => level = level.saturating_sub(1),
+            b',' if level == depth => {
+                check(&text[start..at])?;
+                (rows, start) = (rows + 1, at);
+                if rows > ROWS_MAX {
+                    return Err(Failure::usage(format!(
+                        "the document has too many rows; at most {ROWS_MAX} are accepted"
+                    )));
+                }
+            }
+            _ => {}
+        }
+    }
+    check(&text[start..])
 }
 
 fn text(what: &str, bytes: Vec<u8>) -> Result<String, Failure> {

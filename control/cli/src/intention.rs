@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use crate::client::{ClientFlags, PATIENCE, Target, rows};
 use crate::error::{CommandResult, Failure, Kind};
 use crate::flags::ListFlag;
-use crate::input::file_text;
+use crate::input::{file_text, parse_json};
 use crate::output::{cells, pairs, print_json, print_line, table, text, write};
 
 /// The exit code of `check` if the call is denied.
@@ -127,8 +127,7 @@ async fn put(create: Create) -> CommandResult {
     let mut wanted: Vec<Value> = Vec::new();
     if create.file {
         for path in &create.words {
-            let value = serde_json::from_str(&file_text(path)?);
-            wanted.push(value.map_err(|error| Failure::caused_by(Kind::Usage, format!("reading {path}"), &error))?);
+            wanted.push(parse_json(&format!("reading {path}"), &file_text(path)?)?);
         }
     } else {
         let [source, destination] = create.words.as_slice() else {

@@ -103,12 +103,12 @@ fn defined(files: &[String]) -> Result<Vec<Value>, Failure> {
     let mut found = Vec::new();
     for path in files {
         let value = hcl::parse(&file_text(path)?);
-        let value = value.map_err(|error| Failure::usage(format!("reading {path}: {error}")))?;
+        let mut value = value.map_err(|error| Failure::usage(format!("reading {path}: {error}")))?;
         let before = found.len();
         for member in ["service", "services"] {
-            match &value[member] {
-                Value::Array(list) => found.extend(list.iter().cloned()),
-                Value::Object(_) => found.push(value[member].clone()),
+            match value[member].take() {
+                Value::Array(list) => found.extend(list),
+                one @ Value::Object(_) => found.push(one),
                 _ => {}
             }
         }

@@ -27,6 +27,11 @@ pub struct Definitions {
 impl Definitions {
     /// Removes the definitions from the tree of one file and validates them.
     pub(super) fn take(&mut self, tree: &mut Value) -> Result<(), String> {
+        let given = ["service", "services", "check", "checks"].into_iter().filter_map(|key| tree.get(key));
+        let count = self.len() + given.map(|value| value.as_array().map_or(1, Vec::len)).sum::<usize>();
+        if count > DEFINITIONS_MAX {
+            return Err(format!("services: {count} definitions; at most {DEFINITIONS_MAX} are accepted"));
+        }
         let node = NodeName::parse("node").unwrap_or_default();
         for key in ["service", "services"] {
             for (place, value) in remove(tree, key).into_iter().enumerate() {
@@ -48,12 +53,7 @@ impl Definitions {
                 self.checks.push(request);
             }
         }
-        match self.services.len() + self.checks.len() {
-            count if count > DEFINITIONS_MAX => {
-                Err(format!("services: {count} definitions; at most {DEFINITIONS_MAX} are accepted"))
-            }
-            _ => Ok(()),
-        }
+        Ok(())
     }
 
     /// The definitions as rows of a node.

@@ -49,15 +49,29 @@ impl Format {
 
     fn read(self, text: &str) -> Result<Value, String> {
         match self {
-            Format::Json => serde_json::from_str(text).map_err(|error| json::reason(&error)),
+            Format::Json => {
+                hcl::check_json_size(text).map_err(|error| error.to_string())?;
+                serde_json::from_str(text).map_err(|error| json::reason(&error))
+            }
             // HCL includes JSON.
             Format::Hcl => hcl::parse(text).map_err(|error| error.to_string()),
+            Format::Toml if is_dense(text) => Err(format!(
+                "too many values; at most {} separators are accepted, of which {} dots and opening brackets",
+                hcl::VALUES_MAX,
+                hcl::CONTAINERS_MAX
+            )),
             Format::Toml => toml::from_str(text).map_err(|error| {
                 // The limit of the library, which its message does not name.
                 error.to_string().replace("max recursion depth met", "nested deeper than 80 levels")
             }),
         }
     }
+}
+
+/// Whether parsing a TOML text may take too much memory. The parser keeps every token, and each dot may open a table.
+fn is_dense(text: &str) -> bool {
+    let count = |marks: &[u8]| text.bytes().filter(|byte| marks.contains(byte)).count();
+    count(b".[{") > hcl::CONTAINERS_MAX || count(b".[{]},=\n") > hcl::VALUES_MAX
 }
 
 /// Templates and spreadsheets write `8080.0`, which Consul takes for the whole number.

@@ -6,6 +6,7 @@
 //!
 //! `lexer` splits the text into tokens, `reader` builds the value, `parse` also accepts JSON.
 
+mod count;
 mod error;
 mod lexer;
 mod parse;
@@ -13,5 +14,6 @@ mod reader;
 #[cfg(test)]
 mod tests;
 
+pub use count::{CONTAINERS_MAX, VALUES_MAX, check_json_size};
 pub use error::{DEPTH_MAX, Error};
 pub use parse::parse;

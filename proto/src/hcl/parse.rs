@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 
+use super::count::check_json_size;
 use super::error::Error;
 use super::reader;
 use crate::json::reason;
@@ -18,6 +19,7 @@ pub fn parse(text: &str) -> Result<Value, Error> {
     // Some editors begin a file with a byte-order mark.
     let plain = text.strip_prefix('\u{feff}').unwrap_or(text);
     if plain.trim_start().starts_with('{') {
+        check_json_size(plain)?;
         return serde_json::from_str(plain).map_err(|error| Error::Json(reason(&error)));
     }
     reader::read(text)

@@ -2,6 +2,7 @@
 
 use serde_json::{Map, Value};
 
+use super::count::Count;
 use super::error::{DEPTH_MAX, Error};
 use super::lexer::{Lexer, Token, TokenKind};
 
@@ -9,7 +10,7 @@ use super::lexer::{Lexer, Token, TokenKind};
 pub(super) fn read(text: &str) -> Result<Value, Error> {
     let mut lexer = Lexer::new(text);
     let token = lexer.next()?;
-    let mut reader = Reader { lexer, token };
+    let mut reader = Reader { lexer, token, count: Count::default() };
     let settings = reader.settings(&TokenKind::End, 0)?;
     Ok(Value::Object(settings))
 }
@@ -18,6 +19,7 @@ struct Reader<'t> {
     lexer: Lexer<'t>,
     /// The current token.
     token: Token<'t>,
+    count: Count,
 }
 
 /// A name or a label, and its position.
@@ -42,6 +44,8 @@ impl<'t> Reader<'t> {
                 return Ok(settings);
             }
             let keys = self.keys()?;
+            // Each label may become an object.
+            (1..keys.len()).try_for_each(|_| self.count.add(true))?;
             let alone = keys.len() == 1;
             let value = match self.token.kind {
                 TokenKind::Assign if alone => {
@@ -85,6 +89,7 @@ impl<'t> Reader<'t> {
         if depth >= DEPTH_MAX {
             return Err(Error::TooDeep { at: self.lexer.position(token.at) });
         }
+        self.count.add(matches!(token.kind, TokenKind::OpenBrace | TokenKind::OpenBracket))?;
         match token.kind {
             TokenKind::Word("true") => Ok(Value::Bool(true)),
             TokenKind::Word("false") => Ok(Value::Bool(false)),

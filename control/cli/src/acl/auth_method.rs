@@ -6,9 +6,9 @@ use serde_json::{Value, json};
 
 use super::format::{listed, method, policy, print_object, rule, template, variables, whole_id};
 use crate::client::{ClientFlags, Target, decode, rows};
-use crate::error::{CommandResult, Failure, Kind};
+use crate::error::{CommandResult, Failure};
 use crate::flags::{ListFlag, ShapeFlag};
-use crate::input::argument_text;
+use crate::input::{argument_text, parse_json};
 use crate::output::print_line;
 
 /// Manage auth methods
@@ -206,9 +206,7 @@ fn write_method(flags: &MethodWrite, body: &mut Value) -> Result<(), Failure> {
         ],
     );
     if let Some(word) = &flags.config {
-        let config: Value = serde_json::from_str(&argument_text(word)?)
-            .map_err(|error| Failure::caused_by(Kind::Usage, "-config is not JSON", &error))?;
-        body["Config"] = config;
+        body["Config"] = parse_json("-config is not JSON", &argument_text(word)?)?;
     }
     Ok(())
 }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::keys::{tree, value, without_leading_slash};
 use crate::client::{ClientFlags, Target};
 use crate::error::{CommandResult, Failure, Kind};
-use crate::input::argument_text;
+use crate::input::{argument_text, check_rows};
 use crate::output::{pretty, print_line};
 
 /// Print keys as JSON
@@ -94,10 +94,12 @@ pub(crate) async fn import(import: Import) -> CommandResult {
 /// The keys of a document, each with its decoded value.
 pub(super) fn read_document(word: &str) -> Result<Vec<(Exported, Vec<u8>)>, Failure> {
     let text = document(word)?;
+    check_rows(&text, 1)?;
     let rows: Vec<Exported> = serde_json::from_str(&text).map_err(|error| {
         let wanted = r#"Cannot unmarshal data; expected [{"key": …, "flags": …, "value": base64}, …]"#;
         Failure::caused_by(Kind::Usage, format!("Error! {wanted}"), &error)
     })?;
+    drop(text);
     let mut values = Vec::with_capacity(rows.len());
     for row in &rows {
         let wrong =

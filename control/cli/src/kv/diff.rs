@@ -17,6 +17,8 @@ use crate::terminal::{Terminal, Tone};
 
 /// After this time, the comparison settles for a diff that may not be minimal.
 const SEARCH_MAX: Duration = Duration::from_secs(2);
+/// The largest value whose lines are compared, in bytes. No key can hold more.
+const COMPARED_MAX: usize = 2 << 20;
 
 /// Compare a key with another key or a file; exit with 8 if they differ
 #[derive(Debug, Args)]
@@ -88,6 +90,7 @@ fn difference(old: Option<&(Vec<u8>, Option<u64>)>, new: Option<&(Vec<u8>, Optio
     let [before, after] = [old, new].map(|side| side.map_or(&[][..], |(value, _)| value));
     let mut text = match (std::str::from_utf8(before), std::str::from_utf8(after)) {
         _ if before == after => String::new(),
+        _ if after.len() > COMPARED_MAX => format!("Values differ: {} and {} bytes\n", before.len(), after.len()),
         (Ok(before), Ok(after)) => {
             // Most values have no final line break: note its absence only if the two values differ in that.
             let is_noted = old.is_some() && new.is_some() && before.ends_with('\n') != after.ends_with('\n');

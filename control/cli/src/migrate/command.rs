@@ -12,7 +12,7 @@ use super::document::{Change, RegistryContents, Row, RowKind};
 use super::{read, write};
 use crate::client::{Api, ClientFlags, Secret};
 use crate::error::{CommandResult, Failure, Kind};
-use crate::input::file_text;
+use crate::input::{check_rows, file_text};
 use crate::output::{print_line, print_note};
 
 /// Import services, keys, policies and tokens: `import consul -from ADDRESS`, or `import FILE`
@@ -63,7 +63,9 @@ pub(crate) async fn import(import: Import) -> CommandResult {
         (_, Some(_)) => return Err(Failure::usage("-from can only be used with `import consul`")),
         (path, None) => {
             let wrong = |error| Failure::usage(format!("{path} is not a document written by `export`: {error}"));
-            RegistryContents::parse(&file_text(path)?).map_err(wrong)?
+            let text = file_text(path)?;
+            check_rows(&text, 2)?;
+            RegistryContents::parse(&text).map_err(wrong)?
         }
     };
     let target = read::read(&api, "comparing", &import.prefix).await?;
@@ -75,7 +77,7 @@ pub(crate) async fn import(import: Import) -> CommandResult {
     }
     let pending = changes.iter().filter(|(change, _)| matches!(change, Change::Added | Change::Changed)).count();
     let secretless = |(change, row): &&(Change, Row)| {
-        *change == Change::Added && row.noun == RowKind::Token && row.value["SecretID"].is_null()
+        *change == Change::Added && row.noun == RowKind::Token && row.value.unpack()["SecretID"].is_null()
     };
     if let Some((_, row)) = changes.iter().find(secretless) {
         print_note(format!("token {}: gets a new secret, because the old one is not readable", row.name));

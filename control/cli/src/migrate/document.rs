@@ -4,6 +4,7 @@
 //! contents. As JSON, this is the file of `export`.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -81,13 +82,36 @@ pub(crate) struct Row {
     /// The name.
     pub(crate) name: String,
     /// The contents.
-    pub(crate) value: Value,
+    pub(crate) value: Packed,
+}
+
+/// A JSON value as text, which takes a tenth of the memory.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(from = "Value", into = "Value")]
+pub(crate) struct Packed(Arc<str>);
+
+impl Packed {
+    pub(crate) fn unpack(&self) -> Value {
+        serde_json::from_str(&self.0).expect("the text was written from a parsed value")
+    }
+}
+
+impl From<Value> for Packed {
+    fn from(value: Value) -> Packed {
+        Packed(value.to_string().into())
+    }
+}
+
+impl From<Packed> for Value {
+    fn from(packed: Packed) -> Value {
+        packed.unpack()
+    }
 }
 
 /// The contents of a registry.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct RegistryContents {
-    rows: BTreeMap<(RowKind, String), Value>,
+    rows: BTreeMap<(RowKind, String), Packed>,
     /// The objects that could not be copied, with the reason.
     pub(crate) left: BTreeSet<String>,
     /// The nodes that run an agent, which keeps its own row.
@@ -120,7 +144,7 @@ pub(crate) enum Change {
 impl RegistryContents {
     /// Adds a row.
     pub(crate) fn put(&mut self, noun: RowKind, name: impl Into<String>, value: Value) {
-        self.rows.insert((noun, name.into()), value);
+        self.rows.insert((noun, name.into()), value.into());
     }
 
     /// Notes something that cannot be copied.
@@ -135,7 +159,7 @@ impl RegistryContents {
 
     /// The differences to a target, in the order of writing.
     pub(crate) fn differences(&self, target: &RegistryContents) -> Vec<(Change, Row)> {
-        let row = |(noun, name): &(RowKind, String), value: &Value| Row {
+        let row = |(noun, name): &(RowKind, String), value: &Packed| Row {
             noun: *noun,
             name: name.clone(),
             value: value.clone(),
@@ -190,8 +214,8 @@ impl RegistryContents {
 
 /// The part of a row that is compared. It leaves out what changes by itself (a check's output), what may be hidden
 /// (secrets), and defaults, which some versions omit.
-fn comparable(noun: RowKind, value: &Value) -> Option<Value> {
-    let mut value = value.clone();
+fn comparable(noun: RowKind, value: &Packed) -> Option<Value> {
+    let mut value = value.unpack();
     if let Some(members) = value.as_object_mut() {
         let passing: &[&str] = match noun {
             RowKind::Check => &["Output"],

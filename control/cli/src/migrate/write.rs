@@ -26,8 +26,8 @@ const BATCH_BYTES: usize = 256 << 10;
 pub(crate) async fn write(api: &Api, changes: &[(Change, Row)]) -> Result<usize, Failure> {
     let wanted = |change: &Change| matches!(change, Change::Added | Change::Changed);
     let mut wanted: Vec<&Row> = changes.iter().filter(|(change, _)| wanted(change)).map(|(_, row)| row).collect();
-    wanted.sort_by_key(|row| match row.noun {
-        RowKind::Config => (row.noun, kind_order(&text(&row.value, "Kind"))),
+    wanted.sort_by_cached_key(|row| match row.noun {
+        RowKind::Config => (row.noun, kind_order(&text(&row.value.unpack(), "Kind"))),
         noun => (noun, 0),
     });
     let total = wanted.len();
@@ -107,10 +107,11 @@ impl Writer<'_> {
     }
 
     async fn large_key(&mut self, row: &Row) -> Result<(), Failure> {
-        let bytes = STANDARD.decode(text(&row.value, "Value"));
+        let value = row.value.unpack();
+        let bytes = STANDARD.decode(text(&value, "Value"));
         let doing = format!("Error writing key {}", row.name);
         let bytes = bytes.map_err(|error| Failure::caused_by(Kind::Usage, doing.clone(), &error))?;
-        let target = Target::of("/v1/kv/", &row.name).parameter("flags", text(&row.value, "Flags"));
+        let target = Target::of("/v1/kv/", &row.name).parameter("flags", text(&value, "Flags"));
         self.api.put(&doing, target, bytes).await?;
         self.done += 1;
         Ok(())
@@ -120,7 +121,7 @@ impl Writer<'_> {
     async fn one(&mut self, row: &Row) -> Result<(), Failure> {
         let doing = format!("Error writing {} {}", row.noun.as_str(), row.name);
         let known = self.id(row).await?;
-        let value = &row.value;
+        let value = &row.value.unpack();
         match row.noun {
             RowKind::Config => {
                 let answer = self.api.put_json(&doing, Target::new("/v1/config"), value).await?;
@@ -198,13 +199,14 @@ impl Writer<'_> {
 
 /// The transaction operation that writes a row.
 fn operation(row: &Row) -> Option<Value> {
+    let value = row.value.unpack();
     let node = row.name.split_once('/').map(|(node, _)| node).unwrap_or_default();
     match row.noun {
-        RowKind::Node => Some(json!({"Node": {"Verb": "set", "Node": row.value}})),
-        RowKind::Service => Some(json!({"Service": {"Verb": "set", "Node": node, "Service": row.value}})),
-        RowKind::Check => Some(json!({"Check": {"Verb": "set", "Check": row.value}})),
-        RowKind::Key => Some(json!({"KV": {"Verb": "set", "Key": row.name, "Flags": row.value["Flags"],
-            "Value": row.value["Value"]}})),
+        RowKind::Node => Some(json!({"Node": {"Verb": "set", "Node": value}})),
+        RowKind::Service => Some(json!({"Service": {"Verb": "set", "Node": node, "Service": value}})),
+        RowKind::Check => Some(json!({"Check": {"Verb": "set", "Check": value}})),
+        RowKind::Key => Some(json!({"KV": {"Verb": "set", "Key": row.name, "Flags": value["Flags"],
+            "Value": value["Value"]}})),
         _ => None,
     }
 }

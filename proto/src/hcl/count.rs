@@ -1,0 +1,46 @@
+//! Limits the number of values in a text. Its length alone does not bound the memory: parsed, an object of eight bytes
+//! takes eighty times as much.
+
+use super::error::Error;
+
+/// The maximum number of values in a text, lists and objects included.
+pub const VALUES_MAX: usize = 1_000_000;
+/// The maximum number of lists and objects in a text.
+pub const CONTAINERS_MAX: usize = 200_000;
+
+/// The values that a text has had so far.
+#[derive(Default)]
+pub(super) struct Count {
+    values: usize,
+    containers: usize,
+}
+
+impl Count {
+    pub(super) fn add(&mut self, is_container: bool) -> Result<(), Error> {
+        self.values += 1;
+        self.containers += usize::from(is_container);
+        if self.values > VALUES_MAX || self.containers > CONTAINERS_MAX {
+            let limits = format!("at most {VALUES_MAX} are accepted, of which {CONTAINERS_MAX} lists and objects");
+            return Err(Error::Json(format!("too many values; {limits}")));
+        }
+        Ok(())
+    }
+}
+
+/// Counts the values of a JSON text without parsing it.
+///
+/// # Errors
+/// If it has more than [`VALUES_MAX`] values, or more than [`CONTAINERS_MAX`] lists and objects.
+pub fn check_json_size(text: &str) -> Result<(), Error> {
+    let (mut count, mut is_quoted, mut bytes) = (Count::default(), false, text.bytes());
+    while let Some(byte) = bytes.next() {
+        match byte {
+            b'"' => is_quoted = !is_quoted,
+            b'\\' => _ = bytes.next(),
+            // One of these precedes every value but the outermost.
+            b',' | b'[' | b'{' if !is_quoted => count.add(byte != b',')?,
+            _ => {}
+        }
+    }
+    Ok(())
+}
