@@ -72,8 +72,12 @@ pub async fn read_locally(api: &Api, target: &str, token: Option<&Secret>) -> ht
     let (parts, ()) = Request::get(target).header(TOKEN, token).body(())?.into_parts();
     let (_, response) = answer(api, parts, &mut None, Peer { address: None, tls: false }, Instant::now()).await;
     let (head, body) = response.into_parts();
-    let Ok(body) = body.collect().await;
-    Ok(http::Response::from_parts(head, body.to_bytes()))
+    match body.collect().await {
+        Ok(body) => Ok(http::Response::from_parts(head, body.to_bytes())),
+        Err(error) => {
+            http::Response::builder().status(StatusCode::INTERNAL_SERVER_ERROR).body(error.to_string().into())
+        }
+    }
 }
 
 /// The response, and the index of its route.

@@ -10,10 +10,10 @@ use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::query::Params;
 use callboard_proto::{CheckId, NodeName};
 use callboard_registry::{Command, Registration};
+use http::Request;
 use http::header::ACCEPT;
 use http::uri::PathAndQuery;
-use http::{Request, Response, StatusCode};
-use http_body_util::BodyExt as _;
+use http_body_util::BodyExt;
 use hyper::body::Incoming;
 
 use crate::api::Api;
@@ -58,12 +58,12 @@ impl AccessControl for Api {
             match target {
                 Ok(target) => head.uri = target,
                 Err(error) => {
-                    let mut response = Response::new(format!("Invalid URL path: {error}").into());
-                    *response.status_mut() = StatusCode::BAD_REQUEST;
-                    return response;
+                    return Failure::BadRequest(format!("Invalid URL path: {error}"))
+                        .into_response()
+                        .map(BodyExt::boxed_unsync);
                 }
             }
-            // The response is collected below, so it has to end.
+            // The agent collects the response, so it has to end.
             if head.headers.get(ACCEPT).is_some_and(change_stream::is_accepted) {
                 head.headers.remove(ACCEPT);
             }
@@ -71,9 +71,7 @@ impl AccessControl for Api {
                 head.extensions.insert(FromAgent(node));
             }
             let peer = dispatch::Peer { address: None, tls: false };
-            let (head, body) = dispatch::handle(self, Request::from_parts(head, body), peer).await.into_parts();
-            let Ok(body) = body.collect().await;
-            Response::from_parts(head, body.to_bytes())
+            dispatch::handle(self, Request::from_parts(head, body), peer).await.map(BodyExt::boxed_unsync)
         })
     }
 }

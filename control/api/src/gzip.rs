@@ -53,8 +53,7 @@ impl GzipCache {
     pub(crate) async fn compress_response(&self, mut response: Response) -> Response {
         let ResponseBody::Whole(body) = response.body() else { return response };
         let headers = response.headers();
-        let binary = headers.get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"application/x-gzip"));
-        if body.len() < BODY_MIN || binary || headers.contains_key(CONTENT_ENCODING) {
+        if body.len() < BODY_MIN || headers.contains_key(CONTENT_ENCODING) {
             return response;
         }
         // The scripts of the console do not change, so their result is used often.

@@ -41,6 +41,7 @@ mod serve;
 mod server_read;
 mod tenancy;
 mod timestamp;
+mod transfer;
 mod turns;
 
 pub use api::{Api, Parts, Reload};

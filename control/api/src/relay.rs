@@ -4,19 +4,28 @@
 //! An agent without a copy of the registry forwards other reads too, except those about itself. An agent with a copy
 //! serves them by the rules of the leader; without access control every node decides alike, and nothing is relayed.
 
+use std::time::Duration;
+
 use callboard_proto::api::agent::NODE_PARAM;
 use callboard_proto::api::meta::TOKEN;
 use callboard_proto::api::query::Params;
-use callboard_registry::snapshot::ARCHIVE_MAX;
+use futures_util::{StreamExt as _, stream};
 use http::header::{ACCEPT, CONNECTION, CONTENT_LENGTH, DATE, TRANSFER_ENCODING};
 use http::{HeaderMap, HeaderValue, Method, Request};
+use http_body_util::BodyExt as _;
 
 use crate::api::Api;
-use crate::reply::{self, Failure, Response};
+use crate::reply::{Failure, Response};
 use crate::request::Call;
+use crate::response_body::ResponseBody;
+use crate::transfer;
 
 /// The largest body of a relayed request except an archive, in bytes: the largest accepted limit for a value.
 const BODY_MAX: usize = 2 * 1024 * 1024;
+/// The route of archives, which are streamed.
+const SNAPSHOT: &str = "/v1/snapshot";
+/// How long a relayed restore may take.
+const RESTORE_TIME_MAX: Duration = Duration::from_secs(3600);
 
 /// The node that responds to a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -42,7 +51,7 @@ pub(crate) fn answered_by(api: &Api, route: &str, method: &Method, params: &Para
         || !route.starts_with("/v1/");
     if is_own {
         AnsweredBy::ThisNode
-    } else if *method == Method::GET && !is_mesh(route) {
+    } else if *method == Method::GET && !is_mesh(route) && route != SNAPSHOT {
         AnsweredBy::Server
     } else {
         AnsweredBy::Leader
@@ -58,6 +67,10 @@ fn is_mesh(route: &str) -> bool {
 /// Whether the leader responds to a request to an agent with a copy of the registry.
 fn is_for_leader(api: &Api, route: &str, method: &Method) -> bool {
     let writes = method != Method::GET && method != Method::OPTIONS;
+    if route == SNAPSHOT && writes {
+        // Only servers know the quota.
+        return api.cluster.is_agent();
+    }
     (is_mesh(route) || writes && !route.starts_with("/v1/agent/"))
         && api.cluster.is_agent()
         && api.acl.is_leader_guarded()
@@ -65,8 +78,6 @@ fn is_for_leader(api: &Api, route: &str, method: &Method) -> bool {
 
 /// Sends a request to the leader and returns its response. `target` is the path and the query as received.
 pub(crate) async fn relay(call: &mut Call<'_>, method: Method, target: &str) -> Result<Response, Failure> {
-    let max = if target.starts_with("/v1/snapshot") { ARCHIVE_MAX } else { BODY_MAX };
-    let body = call.body(max).await?;
     let invalid =
         |error: http::Error| Failure::BadRequest(format!("the request cannot be passed to the leader: {error}"));
     let token = call.api.acl.token_of(call.token.as_ref());
@@ -75,13 +86,26 @@ pub(crate) async fn relay(call: &mut Call<'_>, method: Method, target: &str) -> 
         .uri(format!("/internal/http{target}"))
         .header(TOKEN, token.reveal().as_bytes())
         .header(ACCEPT, HeaderValue::from_static(if call.accept_text { "text/plain" } else { "*/*" }));
-    let request = request.body(body).map_err(invalid)?;
-    let (head, body) = call.api.cluster.ask_leader_over_http(request).await?.into_parts();
-    let mut response = reply::bytes(body);
-    *response.status_mut() = head.status;
-    *response.headers_mut() = head.headers;
+    let mut response = if call.route == SNAPSHOT {
+        Box::pin(relay_archive(call, request.body(()).map_err(invalid)?)).await?
+    } else {
+        let request = request.body(call.body(BODY_MAX).await?).map_err(invalid)?;
+        call.api.cluster.ask_leader_over_http(request).await?.map(ResponseBody::Whole)
+    };
     without_connection_headers(response.headers_mut());
     Ok(response)
+}
+
+async fn relay_archive(call: &mut Call<'_>, request: Request<()>) -> Result<Response, Failure> {
+    let cluster = &call.api.cluster;
+    let patience = if request.method().is_safe() { transfer::IDLE_MAX } else { RESTORE_TIME_MAX };
+    transfer::upload(call.body.as_mut(), |mut pieces| async move {
+        let body = ResponseBody::download(stream::poll_fn(move |context| pieces.poll_recv(context)).map(Ok));
+        let sent = cluster.stream_over_http(request.map(|()| body.boxed_unsync()));
+        let late = |_| Failure::Refused(format!("the server did not respond within {patience:?}"));
+        Ok(tokio::time::timeout(patience, sent).await.map_err(late)??.map(transfer::forwarded))
+    })
+    .await
 }
 
 /// Removes the headers that belong to the connection to a server.

@@ -147,6 +147,7 @@ impl Failure {
                 callboard_cluster::Error::Refused(Refusal::Acl(AclRefusal::Bootstrapped(_) | AclRefusal::NoToken)) => {
                     StatusCode::FORBIDDEN
                 }
+                callboard_cluster::Error::Refused(Refusal::Quota(_)) => StatusCode::INSUFFICIENT_STORAGE,
                 callboard_cluster::Error::Refused(_)
                 | callboard_cluster::Error::NoLeader
                 | callboard_cluster::Error::Propose(_)

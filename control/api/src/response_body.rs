@@ -1,12 +1,13 @@
 //! The body of a response: whole, or streamed in pieces.
 
-use std::convert::Infallible;
-use std::fmt;
 use std::pin::Pin;
 use std::task::{Context, Poll};
+use std::{fmt, io};
 
 use bytes::Bytes;
-use futures_util::Stream;
+use futures_util::{Stream, TryStreamExt as _};
+use http_body_util::combinators::UnsyncBoxBody;
+use http_body_util::{BodyExt as _, StreamBody};
 use hyper::body::{Body, Frame, SizeHint};
 use tokio::sync::mpsc;
 
@@ -22,6 +23,8 @@ pub(crate) enum ResponseBody {
     Pieces(mpsc::Receiver<Bytes>),
     /// Lines, as the client reads them.
     Stream(LineStream),
+    /// A large file. An error breaks the response off, so that the client cannot take a part for the whole.
+    Download(UnsyncBoxBody<Bytes, io::Error>),
 }
 
 /// The lines of a body that does not end.
@@ -40,6 +43,11 @@ impl Default for ResponseBody {
 }
 
 impl ResponseBody {
+    /// A large file.
+    pub(crate) fn download(pieces: impl Stream<Item = io::Result<Bytes>> + Send + 'static) -> ResponseBody {
+        ResponseBody::Download(StreamBody::new(pieces.map_ok(Frame::data)).boxed_unsync())
+    }
+
     /// A streamed body.
     pub(crate) fn pieces() -> (mpsc::Sender<Bytes>, ResponseBody) {
         let (send, receive) = mpsc::channel(PIECES_MAX);
@@ -49,18 +57,16 @@ impl ResponseBody {
 
 impl Body for ResponseBody {
     type Data = Bytes;
-    type Error = Infallible;
+    type Error = io::Error;
 
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
+    fn poll_frame(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<io::Result<Frame<Bytes>>>> {
         match &mut *self {
             ResponseBody::Whole(bytes) if bytes.is_empty() => Poll::Ready(None),
             ResponseBody::Whole(bytes) => Poll::Ready(Some(Ok(Frame::data(std::mem::take(bytes))))),
             ResponseBody::Pieces(pieces) => {
                 pieces.poll_recv(context).map(|piece| piece.map(|piece| Ok(Frame::data(piece))))
             }
+            ResponseBody::Download(body) => Pin::new(body).poll_frame(context),
             ResponseBody::Stream(lines) => {
                 lines.0.as_mut().poll_next(context).map(|line| line.map(|line| Ok(Frame::data(line))))
             }
@@ -74,7 +80,7 @@ impl Body for ResponseBody {
     fn size_hint(&self) -> SizeHint {
         match self {
             ResponseBody::Whole(bytes) => SizeHint::with_exact(bytes.len() as u64),
-            ResponseBody::Pieces(_) | ResponseBody::Stream(_) => SizeHint::default(),
+            ResponseBody::Pieces(_) | ResponseBody::Stream(_) | ResponseBody::Download(_) => SizeHint::default(),
         }
     }
 }

@@ -4,17 +4,21 @@
 //! server. It contains every secret, so only its owner can read it.
 
 use std::fs::File;
-use std::io::{Read as _, Write as _};
+use std::io::{Read as _, Seek as _, Write as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bytes::Bytes;
 use callboard_cluster::private_files;
 use callboard_proto::api::meta::INDEX;
-use callboard_registry::snapshot::{ARCHIVE_MAX, SnapshotMeta, read};
+use callboard_registry::snapshot::{SnapshotMeta, verify};
+use callboard_registry::{PIECE_MAX, RESTORE_MAX};
 use clap::{Args, Subcommand};
+use futures_util::stream;
 use http::Method;
 use http::header::CONTENT_LENGTH;
+use http_body::Frame;
+use http_body_util::StreamBody;
 
 use crate::client::{ClientFlags, PATIENCE, Target, success};
 use crate::error::{CommandResult, Failure, Kind};
@@ -23,7 +27,7 @@ use crate::output::{cells, print_line, table, write};
 use crate::progress::{Progress, Unit};
 
 /// The timeout for a restore.
-const RESTORE_PATIENCE: Duration = Duration::from_secs(600);
+const RESTORE_PATIENCE: Duration = Duration::from_secs(3600);
 
 /// Save, restore and inspect snapshots of the registry
 #[derive(Debug, Args)]
@@ -74,21 +78,28 @@ fn failed<'a>(doing: &'a str, path: &'a Path) -> impl FnOnce(std::io::Error) -> 
 /// A verified archive.
 struct Verified {
     meta: SnapshotMeta,
-    bytes: Vec<u8>,
+    /// Open at its start.
+    file: File,
+    length: u64,
 }
 
-/// Reads and verifies an archive as a server would.
+/// Verifies an archive without holding it in memory.
 fn verified(path: &Path) -> Result<Verified, Failure> {
-    let file = File::open(path).map_err(failed("reading", path))?;
-    let mut bytes = Vec::new();
-    file.take(ARCHIVE_MAX as u64 + 1).read_to_end(&mut bytes).map_err(failed("reading", path))?;
-    if bytes.len() > ARCHIVE_MAX {
-        return Err(Failure::usage(format!("{} is larger than {ARCHIVE_MAX} bytes", path.display())));
+    let mut file = File::open(path).map_err(failed("reading", path))?;
+    if !file.metadata().map_err(failed("reading", path))?.is_file() {
+        // A pipe cannot be read twice.
+        let copied = tempfile::tempfile().and_then(|mut copy| {
+            std::io::copy(&mut file.take(RESTORE_MAX), &mut copy)?;
+            copy.rewind().map(|()| copy)
+        });
+        file = copied.map_err(failed("making a temporary copy of", path))?;
     }
-    let unpacked = read(&bytes).map_err(|error| {
+    let meta = verify(&mut file).map_err(|error| {
         Failure::caused_by(Kind::Failed, format!("Error verifying snapshot file {}", path.display()), &error)
     })?;
-    Ok(Verified { meta: unpacked.meta, bytes })
+    let length = file.stream_position().map_err(failed("reading", path))?;
+    file.rewind().map_err(failed("reading", path))?;
+    Ok(Verified { meta, file, length })
 }
 
 async fn save(flags: Saved) -> CommandResult {
@@ -129,22 +140,26 @@ async fn save(flags: Saved) -> CommandResult {
 }
 
 async fn restore(flags: Saved) -> CommandResult {
-    let Verified { bytes, .. } = verified(&flags.file)?;
+    let Verified { file, .. } = verified(&flags.file)?;
     let api = flags.client.api()?;
-    let length = bytes.len() as u64;
-    let mut progress = Progress::new("restoring", None, Unit::Bytes);
-    progress.add(length);
-    let answer = api.ask(Method::PUT, Target::new("/v1/snapshot"), bytes, RESTORE_PATIENCE).await;
-    progress.end();
+    let pieces = stream::try_unfold((file, Progress::new("restoring", None, Unit::Bytes)), |(file, mut progress)| {
+        let mut piece = Vec::with_capacity(PIECE_MAX);
+        std::future::ready((&file).take(PIECE_MAX as u64).read_to_end(&mut piece).map(|length| {
+            progress.add(length as u64);
+            (length > 0).then(|| (Frame::data(Bytes::from(piece)), (file, progress)))
+        }))
+    });
+    let target = api.full(Target::new("/v1/snapshot"), false);
+    let answer = api.client.upload(&target, StreamBody::new(pieces), RESTORE_PATIENCE).await;
     success("Error restoring snapshot", answer?)?;
     print_line("Restored snapshot")?;
     Ok(0)
 }
 
 fn inspect(flags: &Inspect) -> CommandResult {
-    let Verified { meta, bytes } = verified(&flags.file)?;
+    let Verified { meta, length, .. } = verified(&flags.file)?;
     if flags.shape.is_data() {
-        flags.shape.print(&serde_json::json!({"Meta": meta, "Size": bytes.len()}))?;
+        flags.shape.print(&serde_json::json!({"Meta": meta, "Size": length}))?;
         return Ok(0);
     }
     let rows = [
@@ -152,7 +167,7 @@ fn inspect(flags: &Inspect) -> CommandResult {
         cells(["Index".to_owned(), meta.index.to_string()]),
         cells(["Format".to_owned(), meta.format.to_string()]),
         cells(["Version".to_owned(), meta.version]),
-        cells(["Size".to_owned(), bytes.len().to_string()]),
+        cells(["Size".to_owned(), length.to_string()]),
         cells(["State".to_owned(), meta.size.to_string()]),
     ];
     write(table(&rows).as_bytes())?;

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use callboard_registry::{Command, Registry};
 use http::{Request, Response};
+use http_body_util::combinators::UnsyncBoxBody;
 use hyper::body::Incoming;
 
 use crate::acl::{AccessRules, Secret};
@@ -22,7 +23,7 @@ pub struct Agent {
 }
 
 /// The response to a request of an agent's client.
-pub type AgentResponse<'a> = Pin<Box<dyn Future<Output = Response<Bytes>> + Send + 'a>>;
+pub type AgentResponse<'a> = Pin<Box<dyn Future<Output = Response<UnsyncBoxBody<Bytes, std::io::Error>>> + Send + 'a>>;
 
 /// Responds to a lookup of a DNS name that a client sent to an agent, from a state of the registry. Fails when the
 /// lookup cannot be decoded.

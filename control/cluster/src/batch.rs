@@ -4,7 +4,7 @@
 //! therefore waits for one disk write, and many concurrent writers share one. A single server has one entry in flight,
 //! because it waits for no other server.
 
-use callboard_registry::{Command, Outcome};
+use callboard_registry::{Command, Outcome, Refusal};
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use tokio::sync::{mpsc, oneshot};
@@ -73,23 +73,24 @@ async fn process_by_token(forwarder: &Forwarder, mut proposals: Vec<Proposal>) {
 async fn process(
     forwarder: &Forwarder,
     token: Option<&Secret>,
-    mut batch: Vec<Command>,
-    mut answers: Vec<oneshot::Sender<Result<Outcome, Error>>>,
+    batch: Vec<Command>,
+    answers: Vec<oneshot::Sender<Result<Outcome, Error>>>,
 ) {
     let entry = log_entry::encode(&batch).expect("commands are plain data and always encode");
     if entry.len() > ENTRY_MAX && batch.len() > 1 {
-        // One after the other, so that the commands take effect in the order of their arrival.
-        let second = batch.split_off(batch.len() / 2);
-        let later = answers.split_off(batch.len());
-        Box::pin(process(forwarder, token, batch, answers)).await;
-        return Box::pin(process(forwarder, token, second, later)).await;
+        return process_halves(forwarder, token, batch, answers).await;
     }
     // A cancelled request has dropped its receiver, so a failed send is ignored.
-    match propose(forwarder, token, entry, batch).await {
+    match propose(forwarder, token, &entry, batch).await {
         Ok(outcomes) => {
             for (answer, outcome) in answers.into_iter().zip(outcomes) {
                 let _ = answer.send(Ok(outcome));
             }
+        }
+        // The leader refuses an entry as a whole, but deletions in it must take effect.
+        Err(Error::Refused(Refusal::Quota(_))) if answers.len() > 1 => {
+            let batch = log_entry::decode(&entry).expect("this node encoded the entry");
+            process_halves(forwarder, token, batch, answers).await;
         }
         Err(error) => {
             for answer in answers {
@@ -99,10 +100,23 @@ async fn process(
     }
 }
 
+/// Proposes one half after the other, so that the commands take effect in the order of their arrival.
+async fn process_halves(
+    forwarder: &Forwarder,
+    token: Option<&Secret>,
+    mut batch: Vec<Command>,
+    mut answers: Vec<oneshot::Sender<Result<Outcome, Error>>>,
+) {
+    let second = batch.split_off(batch.len() / 2);
+    let later = answers.split_off(batch.len());
+    Box::pin(process(forwarder, token, batch, answers)).await;
+    Box::pin(process(forwarder, token, second, later)).await;
+}
+
 async fn propose(
     forwarder: &Forwarder,
     token: Option<&Secret>,
-    entry: Vec<u8>,
+    entry: &[u8],
     batch: Vec<Command>,
 ) -> Result<Vec<Outcome>, Error> {
     let write = forwarder.write(entry, batch, token).await?;

@@ -4,6 +4,9 @@ use std::sync::Arc;
 
 use callboard_registry::Refusal;
 
+/// How the text of [`Refusal::Quota`] begins.
+pub(crate) const QUOTA_REACHED: &str = "the registry has reached its quota";
+
 /// Why a read or a write failed, and whether a write took effect.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum Error {
@@ -28,6 +31,11 @@ pub enum Error {
 }
 
 impl Error {
+    /// The error for the text with which the leader refused a request.
+    pub(crate) fn from_leader(reason: String) -> Error {
+        if reason.starts_with(QUOTA_REACHED) { Refusal::Quota(reason).into() } else { Error::Forwarded(reason.into()) }
+    }
+
     /// The leader's response is of another type than the request requires.
     pub(crate) fn unexpected_response() -> Error {
         Error::Forwarded("the leader sent an unexpected type of response".into())

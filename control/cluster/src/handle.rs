@@ -9,8 +9,7 @@ use arc_swap::ArcSwap;
 use callboard_consensus::{Leadership, Peer, Role, Status};
 use callboard_proto::NodeName;
 use callboard_proto::api::query::Consistency;
-use callboard_proto::text::Text;
-use callboard_registry::{ADDRESS_COMMANDS, Command, Outcome, PIECE_MAX, Piece, Registry, RestoreCommand};
+use callboard_registry::{ADDRESS_COMMANDS, Command, Outcome, Registry};
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
@@ -24,6 +23,7 @@ use crate::lock_delay::LockDelays;
 use crate::log_entry;
 use crate::membership::bootstrap_promise::BootstrapPromise;
 use crate::membership::health_history::HealthHistory;
+use crate::quota::Quota;
 use crate::read_barrier::ReadBarriers;
 use crate::rpc::ReadGuarantee;
 use crate::timings::Timings;
@@ -54,6 +54,7 @@ pub(crate) struct Shared {
     pub(crate) stop_reason: OnceLock<String>,
     pub(crate) health_history: HealthHistory,
     pub(crate) events: Mutex<Option<mpsc::Receiver<TimedBroadcast>>>,
+    pub(crate) quota: Quota,
     pub(crate) commit_timings: Timings,
     pub(crate) stop: CancellationToken,
 }
@@ -95,6 +96,7 @@ impl Cluster {
     }
 
     async fn propose_with(&self, token: Option<Secret>, command: Command) -> Result<Outcome, Error> {
+        self.check_quota(std::slice::from_ref(&command))?;
         let command =
             if command.may_move_address() && self.keeps_addresses() { command.keeping_addresses() } else { command };
         let (answer, outcome) = oneshot::channel();
@@ -173,21 +175,18 @@ impl Cluster {
         self.registry.load_full()
     }
 
-    /// Replaces the whole registry by a state in the checkpoint format, and wakes every blocked reader.
-    ///
-    /// # Errors
-    /// [`Error::Refused`] if the state is malformed or another restore started meanwhile: then nothing was replaced. For
-    /// other errors see [`Error`].
-    pub async fn restore(&self, state: &[u8]) -> Result<(), Error> {
-        let id = Text::from(uuid::Uuid::new_v4().to_string());
-        let step = async |command| self.propose(Command::Restore(command)).await.map(|_| ());
-        step(RestoreCommand::Begin { id: id.clone(), size: state.len() as u64 }).await?;
-        let mut offset = 0;
-        for piece in state.chunks(PIECE_MAX) {
-            step(RestoreCommand::Piece { id: id.clone(), offset, bytes: Piece(piece.into()) }).await?;
-            offset += piece.len() as u64;
+    /// The quota of the registry.
+    #[must_use]
+    pub fn quota(&self) -> &Quota {
+        &self.shared.quota
+    }
+
+    /// On the leader, refuses commands of which one would add to a full registry.
+    pub(crate) fn check_quota(&self, commands: &[Command]) -> Result<(), Error> {
+        if self.is_leader() {
+            self.shared.quota.admit(&self.registry.load(), || self.members(), commands)?;
         }
-        step(RestoreCommand::Finish { id }).await
+        Ok(())
     }
 
     /// Where readers wait for changes.

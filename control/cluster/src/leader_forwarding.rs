@@ -207,13 +207,13 @@ impl Forwarder {
     /// Writes a log entry. Its effect is visible on this node when this returns. The leader checks the token, if any.
     pub(crate) async fn write(
         &self,
-        entry: Vec<u8>,
+        entry: &[u8],
         commands: Vec<Command>,
         token: Option<&Secret>,
     ) -> Result<CommittedWrite, Error> {
         let (deadline, mut commands) = (self.deadline(), Some(commands));
         loop {
-            let (marked, pending) = self.outcomes.mark(&entry, commands.take());
+            let (marked, pending) = self.outcomes.mark(entry, commands.take());
             let attempt = match self.leader() {
                 Leader::Local(term) => self.attempt_here(marked, term).await,
                 Leader::Remote(leader) => self.attempt_at(leader, marked, token).await,
@@ -417,7 +417,7 @@ enum Failure {
 
 /// Interprets the response of another node.
 fn interpret<T: serde::de::DeserializeOwned>(response: Result<Bytes, RpcError>) -> Result<T, Failure> {
-    let failed = |reason: String| Failure::Final(Error::Forwarded(reason.into()));
+    let failed = |reason: String| Failure::Final(Error::from_leader(reason));
     let body = response.map_err(|error| match error {
         RpcError::NotSent { .. } => Failure::NothingHappened,
         RpcError::NoResponse { .. } => Failure::Unknown(error.to_string()),

@@ -115,7 +115,7 @@ impl Cluster {
                     Err(RequestError::Retry(_)) => {}
                     Err(RequestError::Refused(refusal)) => return Err(Error::Refused(refusal)),
                     Err(RequestError::Failed(reason) | RequestError::OutcomeUnknown(reason)) => {
-                        return Err(Error::Forwarded(reason.into()));
+                        return Err(Error::from_leader(reason));
                     }
                 }
             } else if let Some(leader) = self.forwarder.remote_leader()

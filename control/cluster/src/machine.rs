@@ -16,6 +16,7 @@ use tracing::error;
 
 use crate::lock_delay::LockDelays;
 use crate::log_entry::{self, Unreadable};
+use crate::spool::FileSpool;
 use crate::watch::Hub;
 use crate::write_outcomes::WriteOutcomes;
 
@@ -26,6 +27,7 @@ pub(crate) struct RegistryMachine {
     hub: Hub,
     lock_delays: LockDelays,
     outcomes: WriteOutcomes,
+    spool: Arc<FileSpool>,
 }
 
 impl RegistryMachine {
@@ -35,11 +37,17 @@ impl RegistryMachine {
         lock_delays: LockDelays,
         outcomes: WriteOutcomes,
     ) -> RegistryMachine {
-        RegistryMachine { registry: Registry::default(), published, hub, lock_delays, outcomes }
+        RegistryMachine { registry: Registry::default(), published, hub, lock_delays, outcomes, spool: Arc::default() }
+    }
+
+    /// Sets where a new machine keeps the pieces of a restore.
+    pub(crate) fn with_spool(self, spool: FileSpool) -> RegistryMachine {
+        let spool = Arc::new(spool);
+        RegistryMachine { registry: Registry::with_spool(spool.clone()), spool, ..self }
     }
 
     fn publish(&self) {
-        self.published.store(Arc::new(self.registry.clone()));
+        self.published.store(Arc::new(self.registry.for_readers()));
     }
 }
 
@@ -125,7 +133,8 @@ impl Machine for RegistryMachine {
                 false => registry.apply(command, changed),
             };
         let (answers, changed) = apply_all(&mut self.registry, entries, &self.outcomes, apply)?;
-        if !changed.is_empty() {
+        self.spool.check()?;
+        if !changed.is_empty() || self.registry.restore_progress() != self.published.load().restore_progress() {
             // Lock delays start before readers can see that the locks are free.
             self.lock_delays.start(changed.lost());
             self.publish();
@@ -144,7 +153,7 @@ impl Machine for RegistryMachine {
     }
 
     fn restore(&mut self, from: &mut dyn Read) -> Result<()> {
-        let restored = Registry::read_from(from).map_err(|error| Error::new(ErrorKind::InvalidData, error))?;
+        let restored = self.registry.read_sharing(from).map_err(|error| Error::new(ErrorKind::InvalidData, error))?;
         self.registry = restored.replacing(&self.registry);
         self.publish();
         self.outcomes.give_up();

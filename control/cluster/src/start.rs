@@ -23,12 +23,14 @@ use crate::membership::health_history::HealthHistory;
 use crate::membership::{bootstrap, cluster_id, coordinates, join, known_members, reconcile};
 use crate::observer::{Feed, Stored};
 use crate::options::{BootstrapMode, ClusterOptions};
+use crate::quota::Quota;
 use crate::read_barrier::ReadBarriers;
 use crate::rpc::{RpcClient, RpcServer};
+use crate::spool::FileSpool;
 use crate::timings::Timings;
 use crate::watch::Hub;
 use crate::write_outcomes::WriteOutcomes;
-use crate::{batch, hanging_log, operator_log, outdated, recovery};
+use crate::{batch, hanging_log, operator_log, outdated, recovery, size_monitor};
 
 impl Cluster {
     /// Opens the registry and starts to take part in the cluster. The caller builds the handlers from the cluster, and
@@ -45,6 +47,7 @@ impl Cluster {
         let lock_delays = LockDelays::default();
         let outcomes = WriteOutcomes::default();
         let machine = RegistryMachine::new(registry.clone(), hub.clone(), lock_delays.clone(), outcomes.clone());
+        let machine = machine.with_spool(FileSpool::new(data_dir.clone()));
         let rpc = SocketAddr::new(network.advertise, network.rpc.port());
         let folder = data_dir.clone();
         // A client agent without a copy of the registry has nothing that binds it to a cluster.
@@ -113,6 +116,7 @@ impl Cluster {
             stop_reason: OnceLock::new(),
             health_history: HealthHistory::default(),
             events: Mutex::new(Some(events)),
+            quota: Quota::default(),
             commit_timings: Timings::default(),
             stop: stop.clone(),
         });
@@ -123,6 +127,9 @@ impl Cluster {
         if !cluster.observes() {
             tokio::spawn(outdated::run(cluster.clone(), stop.clone()));
             tokio::spawn(hanging_log::run(cluster.clone(), stop.clone()));
+        }
+        if !cluster.is_agent() {
+            tokio::spawn(size_monitor::run(cluster.clone(), stop.clone()));
         }
         tokio::spawn(reconcile::run(cluster.clone(), autopilot, stop.clone()));
         if network.gossip_options.coordinates {

@@ -11,13 +11,18 @@ use callboard_proto::kv::KvEntry;
 use callboard_proto::session::SessionRow;
 use callboard_proto::text::Text;
 use callboard_proto::{Check, Index, Instance, Node, NodeName, ServiceName};
+use imbl::OrdMap;
+use serde::ser::SerializeSeq as _;
 use serde::{Deserialize, Serialize, Serializer};
 
 use crate::command::{DECISION_COMMANDS, Hidden, QueryBody, SECRET_COMMANDS, value_bytes};
+use crate::decoder::Decoder;
+use crate::size::key_size;
 use crate::state::Registry;
 use crate::table::{
     AclRows, AclTables, AutopilotRow, ConfigRow, ConnectTable, CoordinateRows, CoordinateTable, DecisionRow, KvKey,
-    MeshRows, MeshTable, QueryRow, ServiceRow, SlotRows, SlotTable, Staged, TableIndexes, Tombstones, folded,
+    MeshRows, MeshTable, QueryRow, RecentKeys, ServiceRow, SlotRows, SlotTable, Staged, TableIndexes, Tombstones,
+    folded,
 };
 
 /// The first byte: the format of the rest, [`CheckpointV1`].
@@ -27,6 +32,8 @@ const FORMAT: u8 = 6;
 const FORMAT_WITH_SECRETS: u8 = 7;
 /// [`FORMAT_WITH_SECRETS`] followed by operators' decisions. Written only while there are decisions.
 const FORMAT_WITH_DECISIONS: u8 = 8;
+
+type Keys = OrdMap<KvKey, Arc<KvEntry>>;
 
 /// Why bytes are not a registry.
 #[derive(Debug, thiserror::Error)]
@@ -47,7 +54,7 @@ pub enum CheckpointError {
 
 /// The rows of a registry in the released format. Postcard writes fields in their order without names, so their order and
 /// types are part of the format.
-#[derive(Serialize, Deserialize)]
+#[derive(Serialize)]
 struct CheckpointV1 {
     index: Index,
     table_indexes: TableIndexes,
@@ -57,7 +64,7 @@ struct CheckpointV1 {
     services: Vec<(ServiceName, Index)>,
     checks: Vec<Arc<Check>>,
     #[serde(serialize_with = "serialize_keys")]
-    kv: Vec<Arc<KvEntry>>,
+    kv: Keys,
     tombstones: Vec<(Text, Index)>,
     tombstones_floor: Index,
     sessions: Vec<Arc<SessionRow>>,
@@ -75,17 +82,95 @@ struct CheckpointV1 {
 }
 
 /// Writes the same bytes as serde's default, but each value in one piece.
-fn serialize_keys<S: Serializer>(entries: &[Arc<KvEntry>], to: S) -> Result<S::Ok, S::Error> {
+fn serialize_keys<S: Serializer>(entries: &Keys, to: S) -> Result<S::Ok, S::Error> {
     #[derive(Serialize)]
     struct Value<'a>(#[serde(serialize_with = "value_bytes::serialize")] &'a [u8]);
 
-    to.collect_seq(entries.iter().map(|entry| {
+    let mut list = to.serialize_seq(Some(entries.len()))?;
+    for entry in entries.values() {
         let KvEntry { key, value, flags, session, lock_index, created, modified } = &**entry;
-        (key, Value(value), flags, session, lock_index, created, modified)
-    }))
+        list.serialize_element(&(key, Value(value), flags, session, lock_index, created, modified))?;
+    }
+    list.end()
+}
+
+fn read_key(from: &mut Decoder<'_>) -> Result<KvEntry, CheckpointError> {
+    #[derive(Deserialize)]
+    struct Value(#[serde(deserialize_with = "value_bytes::deserialize")] Arc<[u8]>);
+
+    let (key, Value(value), flags, session, lock_index, created, modified) = from.value()??;
+    Ok(KvEntry { key, value, flags, session, lock_index, created, modified })
+}
+
+/// Reads keys as changes to the present ones, so that only the differences need memory.
+fn read_keys(from: &mut Decoder<'_>, present: &Keys) -> Result<Keys, CheckpointError> {
+    let (mut keys, mut unmatched) = (present.clone(), present.iter().peekable());
+    for _ in 0..from.value::<usize>()?? {
+        let mut entry = read_key(from)?;
+        let place = KvKey::from(&entry.key);
+        while let Some((absent, _)) = unmatched.next_if(|(known, _)| **known < place) {
+            keys.remove(absent);
+        }
+        match unmatched.next_if(|(known, _)| **known == place) {
+            Some((_, known)) if **known == entry => continue,
+            Some((_, known)) if known.value == entry.value => entry.value = known.value.clone(),
+            _ => {}
+        }
+        keys.insert(place, Arc::new(entry));
+    }
+    for (absent, _) in unmatched {
+        keys.remove(absent);
+    }
+    Ok(keys)
+}
+
+/// Decodes keys and keeps none.
+fn skip_keys(from: &mut Decoder<'_>, _present: &Keys) -> Result<Keys, CheckpointError> {
+    for _ in 0..from.value::<usize>()?? {
+        read_key(from)?;
+    }
+    Ok(Keys::new())
+}
+
+type KeyReader = fn(&mut Decoder<'_>, &Keys) -> Result<Keys, CheckpointError>;
+
+fn read_staged(from: &mut Decoder<'_>, present: &Registry) -> Result<Option<Staged>, CheckpointError> {
+    let Some((id, size, _length, pieces)) = from.value::<Option<(Text, u64, u64, usize)>>()?? else { return Ok(None) };
+    let mut staged = Staged::new(id, size);
+    for _ in 0..pieces {
+        staged.push(from.value()??, present.spool.as_deref());
+    }
+    Ok(Some(staged))
 }
 
 impl CheckpointV1 {
+    /// Reads the fields in the order of their declaration.
+    fn read(from: &mut Decoder<'_>, present: &Registry, keys: KeyReader) -> Result<CheckpointV1, CheckpointError> {
+        Ok(CheckpointV1 {
+            index: from.value()??,
+            table_indexes: from.value()??,
+            nodes: from.value()??,
+            instances: from.value()??,
+            services: from.value()??,
+            checks: from.value()??,
+            kv: keys(from, &present.kv)?,
+            tombstones: from.value()??,
+            tombstones_floor: from.value()??,
+            sessions: from.value()??,
+            config: from.value()??,
+            config_changed: from.value()??,
+            slots: from.value()??,
+            queries: from.value()??,
+            queries_changed: from.value()??,
+            acl: from.value()??,
+            connect: from.value()??,
+            staged: read_staged(from, present)?,
+            autopilot: from.value()??,
+            coordinates: from.value()??,
+            mesh: from.value()??,
+        })
+    }
+
     fn of(registry: &Registry) -> CheckpointV1 {
         CheckpointV1 {
             index: registry.index,
@@ -94,7 +179,7 @@ impl CheckpointV1 {
             instances: registry.instances.iter().map(|((node, _), row)| (node.clone(), row.clone())).collect(),
             services: registry.services.values().map(|row| (row.name.clone(), row.index)).collect(),
             checks: registry.checks().cloned().collect(),
-            kv: registry.kv.values().cloned().collect(),
+            kv: registry.kv.clone(),
             tombstones: registry.tombstones.by_key.iter().map(|(key, index)| (key.clone(), *index)).collect(),
             tombstones_floor: registry.tombstones.floor,
             sessions: registry.sessions.values().cloned().collect(),
@@ -120,14 +205,16 @@ impl CheckpointV1 {
             acl: AclTables::from_rows(self.acl),
             connect: self.connect,
             staged: self.staged,
+            recent_keys: RecentKeys::starting(self.index),
             autopilot: self.autopilot,
             coordinates: CoordinateTable::from_rows(self.coordinates),
             ..Registry::default()
         };
         registry.restore_catalog(self.nodes, self.services, self.instances, self.checks);
-        let locked = self.kv.iter().filter(|entry| !entry.session.is_empty());
+        let locked = self.kv.values().filter(|entry| !entry.session.is_empty());
         registry.locks = locked.map(|entry| (entry.session.clone(), entry.key.clone())).collect();
-        registry.kv = self.kv.into_iter().map(|entry| (KvKey::from(&entry.key), entry)).collect();
+        registry.kv_bytes = self.kv.values().map(|entry| key_size(entry)).sum();
+        registry.kv = self.kv;
         registry.tombstones = Tombstones {
             by_index: self.tombstones.iter().map(|(key, index)| (*index, key.clone())).collect(),
             by_key: self.tombstones.into_iter().collect(),
@@ -188,17 +275,32 @@ impl Registry {
     /// # Errors
     /// When [`Self::write_to`] did not write the bytes.
     pub fn read_from(from: &mut dyn Read) -> Result<Registry, CheckpointError> {
-        let mut bytes = Vec::new();
-        from.read_to_end(&mut bytes)?;
-        let (format, rest) = match bytes.split_first() {
-            Some((format @ FORMAT..=FORMAT_WITH_DECISIONS, rest)) => (*format, rest),
-            other => return Err(CheckpointError::Format(other.map_or(0, |(format, _)| *format))),
-        };
-        let (rows, rest): (CheckpointV1, _) = postcard::take_from_bytes(rest)?;
-        let (secrets, rest): (Vec<(Text, Hidden)>, _) =
-            if format >= FORMAT_WITH_SECRETS { postcard::take_from_bytes(rest)? } else { (Vec::new(), rest) };
+        Registry::default().read_sharing(from)
+    }
+
+    /// As [`Self::read_from`], with the same result, but keys that are equal in this state share their memory.
+    ///
+    /// # Errors
+    /// When [`Self::write_to`] did not write the bytes.
+    pub fn read_sharing(&self, from: &mut dyn Read) -> Result<Registry, CheckpointError> {
+        self.read_with(from, read_keys)
+    }
+
+    /// Validates a written state without the memory for its keys, which are only decoded.
+    pub(crate) fn validate(from: &mut dyn Read) -> Result<(), CheckpointError> {
+        Registry::default().read_with(from, skip_keys).map(drop)
+    }
+
+    fn read_with(&self, from: &mut dyn Read, keys: KeyReader) -> Result<Registry, CheckpointError> {
+        let mut from = Decoder::new(from);
+        let format: u8 = from.value()??;
+        if !(FORMAT..=FORMAT_WITH_DECISIONS).contains(&format) {
+            return Err(CheckpointError::Format(format));
+        }
+        let rows = CheckpointV1::read(&mut from, self, keys)?;
+        let secrets: Vec<(Text, Hidden)> = if format >= FORMAT_WITH_SECRETS { from.value()?? } else { Vec::new() };
         let decisions: Vec<Arc<DecisionRow>> =
-            if format >= FORMAT_WITH_DECISIONS { postcard::from_bytes(rest)? } else { Vec::new() };
+            if format >= FORMAT_WITH_DECISIONS { from.value()?? } else { Vec::new() };
         let mut registry = rows.into_registry().map_err(CheckpointError::Inconsistent)?;
         registry.acl.secrets = secrets.into_iter().collect();
         registry.decisions = decisions.into_iter().map(|row| (row.key(), row)).collect();

@@ -6,7 +6,8 @@
 use callboard_proto::Index;
 use callboard_proto::api::discovery_chain::Chain;
 use callboard_proto::config_entry::compile::{Asked, compile};
-use callboard_proto::config_entry::{EntryKind, InvalidEntry};
+use callboard_proto::config_entry::{ConfigEntry, EntryKind, InvalidEntry};
+use callboard_proto::intention::{ANY, Intention};
 use callboard_proto::text::Text;
 
 use crate::command::{Outcome, Refusal};
@@ -40,7 +41,7 @@ impl Registry {
         let created = known.map_or(change.at, |known| known.created);
         let mut config = self.config.clone();
         config.rows.insert(place.clone(), ConfigRow { created, ..row });
-        self.replace_config(config, place.0, change)
+        self.replace_config(config, place, change)
     }
 
     pub(crate) fn delete_config(
@@ -59,11 +60,16 @@ impl Registry {
         }
         let mut config = self.config.clone();
         config.rows.remove(&place);
-        self.replace_config(config, kind, change)
+        self.replace_config(config, place, change)
     }
 
-    fn replace_config(&mut self, mut config: ConfigTable, kind: EntryKind, change: &mut Change<'_>) -> Outcome {
-        if let Err(error) = config.check() {
+    fn replace_config(
+        &mut self,
+        mut config: ConfigTable,
+        (kind, name): (EntryKind, Text),
+        change: &mut Change<'_>,
+    ) -> Outcome {
+        if let Err(error) = config.check_change(&self.config, kind, &name) {
             return Outcome::Refused(Refusal::ConfigEntry(error.0));
         }
         config.changed.insert(kind, change.touch(Topic::Config(kind)));
@@ -85,6 +91,15 @@ impl Registry {
     /// When entries contradict each other, which writes prevent.
     pub fn chain(&self, asked: Asked<'_>) -> Result<Chain, InvalidEntry> {
         compile(&self.config, asked)
+    }
+
+    /// The intentions that can apply to calls to a service: its own, and those for every destination.
+    pub fn intentions_to<'a>(&'a self, service: &str) -> impl Iterator<Item = Intention<'a>> + use<'a> {
+        let of = |name| match &*self.config(EntryKind::ServiceIntentions, name)?.entry {
+            ConfigEntry::Intentions(entry) => Some(&**entry),
+            _ => None,
+        };
+        Intention::all(of(ANY).filter(|_| service != ANY).into_iter().chain(of(service)))
     }
 
     /// The entries of a kind, by name.

@@ -4,6 +4,7 @@
 
 use callboard_proto::CheckStatus;
 
+use crate::size::key_size;
 use crate::state::Registry;
 use crate::table::{KvKey, folded};
 
@@ -67,6 +68,8 @@ impl Registry {
             fact(!self.tombstones.by_key.contains_key(key), &|| format!("key {key} lives and is buried"))?;
         }
         fact(self.tombstones.by_key.len() == self.tombstones.by_index.len(), &|| "tombstones disagree".to_owned())?;
+        let kv_bytes: u64 = self.kv.values().map(|entry| key_size(entry)).sum();
+        fact(kv_bytes == self.kv_bytes, &|| format!("keys have {kv_bytes} bytes, not {}", self.kv_bytes))?;
         self.slots.verify()?;
         fact(self.slots.held() == members, &|| "a slot has no instance".to_owned())?;
         self.acl.verify(self.index)?;

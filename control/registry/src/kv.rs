@@ -4,6 +4,7 @@
 //! number of tombstones is limited. When the oldest is discarded, its index becomes the minimum for every prefix: a
 //! reader may then wake without a change, but never miss one.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use callboard_proto::Index;
@@ -11,6 +12,7 @@ use callboard_proto::kv::KvEntry;
 use callboard_proto::text::Text;
 
 use crate::command::{KvCondition, Outcome, Refusal};
+use crate::size::key_size;
 use crate::state::{Change, Registry};
 use crate::table::KvKey;
 use crate::topic::Topic;
@@ -74,12 +76,20 @@ impl Registry {
     /// Writes a row and updates the lock index.
     fn put_entry(&mut self, entry: KvEntry) {
         let lock = (!entry.session.is_empty()).then(|| (entry.session.clone(), entry.key.clone()));
-        if let Some(known) = self.kv.insert(KvKey::from(&entry.key), Arc::new(entry))
-            && !known.session.is_empty()
-        {
-            self.locks.remove(&(known.session.clone(), known.key.clone()));
+        self.kv_bytes += key_size(&entry);
+        self.recent_keys.record(entry.key.clone(), entry.modified, self.kv.len());
+        if let Some(known) = self.kv.insert(KvKey::from(&entry.key), Arc::new(entry)) {
+            self.forget_entry(&known);
         }
         self.locks.extend(lock);
+    }
+
+    /// Removes the size and the lock of a row that has left the table.
+    fn forget_entry(&mut self, entry: &KvEntry) {
+        self.kv_bytes -= key_size(entry);
+        if !entry.session.is_empty() {
+            self.locks.remove(&(entry.session.clone(), entry.key.clone()));
+        }
     }
 
     /// Releases the lock on a key.
@@ -108,11 +118,10 @@ impl Registry {
 
     /// Removes a key and its lock.
     pub(crate) fn delete_key(&mut self, key: &Text, change: &mut Change<'_>) {
-        if let Some(known) = self.kv.remove(&KvKey::from(key))
-            && !known.session.is_empty()
-        {
-            self.locks.remove(&(known.session.clone(), key.clone()));
+        if let Some(known) = self.kv.remove(&KvKey::from(key)) {
+            self.forget_entry(&known);
         }
+        self.recent_keys.record(key.clone(), change.at, self.kv.len());
         self.table_indexes.kv = change.touch(Topic::Key(key.clone()));
         self.tombstones.record(key.clone(), change.at);
     }
@@ -149,6 +158,20 @@ impl Registry {
         &prefix[..longest.unwrap_or(0)]
     }
 
+    /// The keys below a prefix that were written or deleted after an index; `None` if that is not known, or if looking
+    /// at all keys below the prefix is less work.
+    #[must_use]
+    pub fn kv_changed_since(&self, prefix: &str, index: Index) -> Option<BTreeSet<&Text>> {
+        let (mut all, mut changed) = (self.kv_under(prefix), BTreeSet::new());
+        for (_, key) in self.recent_keys.newest_first().take_while(|(at, _)| *at > index) {
+            all.next()?;
+            if key.starts_with(prefix) {
+                changed.insert(key);
+            }
+        }
+        self.recent_keys.covers(index).then_some(changed)
+    }
+
     /// The index of the last change or deletion of any key.
     #[must_use]
     pub fn kv_index(&self) -> Index {
@@ -162,9 +185,16 @@ impl Registry {
         if prefix.is_empty() {
             return self.table_indexes.kv;
         }
-        let living = self.kv_under(prefix).map(|entry| entry.modified).max().unwrap_or_default();
-        let dead = self.tombstones.newest_under(prefix);
-        match living.max(dead) {
+        // Two searches run in step, so that the cost is that of the shorter one.
+        let (mut recent, mut newest) = (self.recent_keys.newest_first(), Index::ZERO);
+        for index in self.kv_under(prefix).map(|entry| entry.modified).chain(self.tombstones.under(prefix)) {
+            if let Some((at, _)) = recent.next().filter(|(_, key)| key.starts_with(prefix)) {
+                newest = *at;
+                break;
+            }
+            newest = newest.max(index);
+        }
+        match newest {
             Index::ZERO => self.table_indexes.kv,
             index => index.max(self.tombstones.floor),
         }

@@ -1,23 +1,25 @@
 //! Reads and writes snapshots: a registry as a gzipped tar of `meta.json`, `state.bin` and `SHA256SUMS`.
 //!
-//! An archive is accepted only as a whole: every checksum is compared and the state is validated first. The unpacked
-//! size is bounded. How a snapshot replaces the present state is decided elsewhere.
+//! Both directions are streamed. The checksums come last, so a reader must not act on the state before [`read`] has
+//! returned. How a snapshot replaces the present state is decided elsewhere.
 
-use std::collections::BTreeMap;
-use std::io::{self, Read};
+use std::cell::Cell;
+use std::io::{self, BufReader, BufWriter, Read, Write};
 
 use flate2::Compression;
 use flate2::bufread::GzDecoder;
 use flate2::write::GzEncoder;
-use ring::digest::{SHA256, digest};
+use ring::digest::{Context, Digest, SHA256, digest};
 use serde::{Deserialize, Serialize};
 
-use crate::{CheckpointError, Registry};
+use crate::{CheckpointError, RESTORE_MAX, Registry};
 
-/// The largest archive accepted, in bytes.
-pub const ARCHIVE_MAX: usize = 256 << 20;
-/// The largest unpacked size, in bytes.
-const UNPACKED_MAX: u64 = 1 << 30;
+/// The largest unpacked size of everything but the state, in bytes.
+const ENVELOPE_MAX: u64 = 1 << 20;
+/// The size of buffers, in bytes.
+const BUFFER: usize = 64 << 10;
+/// A tar archive consists of blocks of this size.
+const BLOCK: u64 = 512;
 const META: &str = "meta.json";
 const STATE: &str = "state.bin";
 const SUMS: &str = "SHA256SUMS";
@@ -55,10 +57,10 @@ pub enum SnapshotError {
     #[error("{0} does not match its checksum; the archive is damaged")]
     Sum(&'static str),
     /// There is data after the end of the archive.
-    #[error("{0} bytes follow the archive")]
-    Trailing(usize),
+    #[error("further bytes follow the archive")]
+    Trailing,
     /// The archive is too large.
-    #[error("the archive unpacks to more than {UNPACKED_MAX} bytes")]
+    #[error("the state in the archive has more than {RESTORE_MAX} bytes")]
     TooLarge,
     /// `meta.json` is invalid.
     #[error("{META}: {0}")]
@@ -68,88 +70,170 @@ pub enum SnapshotError {
     State(#[from] CheckpointError),
 }
 
-/// Writes a state as an archive. Equal states give equal bytes.
+/// Writes a state as an archive, without the pieces of an unfinished restore. Equal states give equal bytes.
 ///
 /// # Errors
-/// If there is not enough memory.
-pub fn write(registry: &Registry, version: &str) -> Result<Vec<u8>, SnapshotError> {
-    let mut state = Vec::new();
-    registry.write_to(&mut state)?;
-    let index = registry.index().0;
-    let meta = SnapshotMeta {
-        id: format!("callboard-{index}"),
-        index,
-        size: state.len() as u64,
-        format: state.first().copied().unwrap_or_default(),
-        version: version.to_owned(),
-    };
+/// When writing fails.
+pub fn write(registry: &Registry, version: &str, to: &mut dyn Write) -> Result<(), SnapshotError> {
+    let registry = Registry { staged: None, ..registry.clone() };
+    // The length precedes the state, so the state is encoded twice.
+    let mut measured = Measured::default();
+    registry.write_to(&mut measured)?;
+    let (index, size, format) = (registry.index().0, measured.size, measured.format.unwrap_or_default());
+    let meta = SnapshotMeta { id: format!("callboard-{index}"), index, size, format, version: version.to_owned() };
     let meta = serde_json::to_vec(&meta)?;
-    let sums = format!("{}  {META}\n{}  {STATE}\n", sum(&meta), sum(&state));
-    let mut tar = tar::Builder::new(GzEncoder::new(Vec::new(), Compression::fast()));
-    for (name, bytes) in [(META, meta.as_slice()), (STATE, &state), (SUMS, sums.as_bytes())] {
-        let mut header = tar::Header::new_ustar();
-        header.set_size(bytes.len() as u64);
-        header.set_mode(0o600);
-        header.set_mtime(0);
-        tar.append_data(&mut header, name, bytes)?;
+    let mut tar = tar::Builder::new(GzEncoder::new(to, Compression::fast()));
+    tar.append(&header(META, meta.len() as u64)?, meta.as_slice())?;
+    // The builder takes contents only from a reader.
+    tar.get_mut().write_all(header(STATE, size)?.as_bytes())?;
+    let mut state = BufWriter::with_capacity(BUFFER, Summed::new(tar.get_mut()));
+    registry.write_to(&mut state)?;
+    let state = state.into_inner().map_err(io::IntoInnerError::into_error)?.sum.finish();
+    io::copy(&mut io::repeat(0).take(size.next_multiple_of(BLOCK) - size), tar.get_mut())?;
+    let sums = format!("{}  {META}\n{}  {STATE}\n", hex(digest(&SHA256, &meta)), hex(state));
+    tar.append(&header(SUMS, sums.len() as u64)?, sums.as_bytes())?;
+    Ok(tar.into_inner()?.finish()?.flush()?)
+}
+
+/// Reads an archive and compares its checksums. `take_state` gets the size of the state and its unverified bytes.
+///
+/// # Errors
+/// Says what is wrong with the archive, or is the error of `take_state`.
+pub fn read<E: From<SnapshotError>>(
+    archive: &mut dyn Read,
+    mut take_state: impl FnMut(u64, &mut dyn Read) -> Result<(), E>,
+) -> Result<SnapshotMeta, E> {
+    let left = Cell::new(ENVELOPE_MAX);
+    let mut unpacked = GzDecoder::new(BufReader::with_capacity(BUFFER, archive));
+    let mut tar = tar::Archive::new(Bounded { from: &mut unpacked, left: &left });
+    let (mut meta, mut state, mut sums) = (None, None, None);
+    for entry in tar.entries().map_err(SnapshotError::Read)? {
+        let mut entry = entry.map_err(SnapshotError::Read)?;
+        let (path, size) = (String::from_utf8_lossy(&entry.path_bytes()).into_owned(), entry.size());
+        let read = match path.as_str() {
+            META if meta.is_none() => entry.take(ENVELOPE_MAX).read_to_end(meta.insert(Vec::new())).map(drop),
+            SUMS if sums.is_none() => entry.take(ENVELOPE_MAX).read_to_end(sums.insert(Vec::new())).map(drop),
+            STATE if size > RESTORE_MAX => return Err(SnapshotError::TooLarge.into()),
+            STATE if state.is_none() => {
+                left.set(left.get() + size);
+                let mut summed = Summed::new(&mut entry);
+                take_state(size, &mut summed)?;
+                io::copy(&mut summed, &mut io::sink()).map(|_| state = Some(summed.sum.finish()))
+            }
+            _ => return Err(SnapshotError::Surplus(path.chars().take(64).collect()).into()),
+        };
+        read.map_err(SnapshotError::Read)?;
     }
-    Ok(tar.into_inner()?.finish()?)
+    // Read to the very end, where gzip's own checksum is.
+    io::copy(&mut tar.into_inner(), &mut io::sink()).map_err(SnapshotError::Read)?;
+    if unpacked.into_inner().read(&mut [0]).map_err(SnapshotError::Read)? > 0 {
+        return Err(SnapshotError::Trailing.into());
+    }
+    let meta = meta.ok_or(SnapshotError::Missing(META))?;
+    let state = state.ok_or(SnapshotError::Missing(STATE))?;
+    let sums = sums.ok_or(SnapshotError::Missing(SUMS))?;
+    let sums = String::from_utf8_lossy(&sums);
+    for (name, sum) in [(META, digest(&SHA256, &meta)), (STATE, state)] {
+        let listed = sums.lines().filter_map(|line| line.split_once("  ")).find(|(_, of)| *of == name);
+        if listed.is_none_or(|(listed, _)| listed != hex(sum)) {
+            return Err(SnapshotError::Sum(name).into());
+        }
+    }
+    Ok(serde_json::from_slice(&meta).map_err(SnapshotError::Meta)?)
 }
 
-/// A validated archive.
-#[derive(Debug)]
-pub struct Unpacked {
-    /// The contents of `meta.json`.
-    pub meta: SnapshotMeta,
-    /// The serialized state.
-    pub state: Vec<u8>,
-}
-
-/// Reads and validates an archive and the state in it.
+/// Validates an archive and the state in it. Keys need no memory.
 ///
 /// # Errors
 /// Says what is wrong with the archive.
-pub fn read(archive: &[u8]) -> Result<Unpacked, SnapshotError> {
-    let mut tar = tar::Archive::new(GzDecoder::new(archive).take(UNPACKED_MAX));
-    let mut files: BTreeMap<&'static str, Vec<u8>> = BTreeMap::new();
-    for entry in tar.entries()? {
-        let mut entry = entry?;
-        let path = entry.path()?.to_string_lossy().into_owned();
-        let known = [META, STATE, SUMS].into_iter().find(|name| *name == path && !files.contains_key(name));
-        let name = known.ok_or_else(|| SnapshotError::Surplus(path.chars().take(64).collect()))?;
-        let mut bytes = Vec::new();
-        entry.read_to_end(&mut bytes)?;
-        if bytes.len() as u64 != entry.header().size()? {
-            return Err(SnapshotError::Read(io::ErrorKind::UnexpectedEof.into()));
-        }
-        files.insert(name, bytes);
-    }
-    // Read to the very end, where gzip's own checksum is.
-    let mut rest = tar.into_inner();
-    io::copy(&mut rest, &mut io::sink())?;
-    if rest.limit() == 0 {
-        return Err(SnapshotError::TooLarge);
-    }
-    let behind = rest.into_inner().into_inner();
-    if !behind.is_empty() {
-        return Err(SnapshotError::Trailing(behind.len()));
-    }
-    let mut take = |name| files.remove(name).ok_or(SnapshotError::Missing(name));
-    let (meta, state, sums) = (take(META)?, take(STATE)?, take(SUMS)?);
-    let sums = String::from_utf8_lossy(&sums);
-    for (name, bytes) in [(META, &meta), (STATE, &state)] {
-        let listed = sums.lines().filter_map(|line| line.split_once("  ")).find(|(_, of)| *of == name);
-        if listed.is_none_or(|(listed, _)| listed != sum(bytes)) {
-            return Err(SnapshotError::Sum(name));
-        }
-    }
-    let meta = serde_json::from_slice(&meta)?;
-    Registry::read_from(&mut state.as_slice())?;
-    Ok(Unpacked { meta, state })
+pub fn verify(archive: &mut dyn Read) -> Result<SnapshotMeta, SnapshotError> {
+    // Damage to the archive is reported first, because it explains an invalid state.
+    let mut validity = Ok(());
+    let meta = read(archive, |_, state| {
+        validity = match Registry::validate(state) {
+            Err(CheckpointError::Io(error)) => return Err(SnapshotError::Read(error)),
+            validity => validity,
+        };
+        Ok(())
+    })?;
+    validity?;
+    Ok(meta)
 }
 
-fn sum(bytes: &[u8]) -> String {
-    digest(&SHA256, bytes).as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
+fn header(name: &str, size: u64) -> io::Result<tar::Header> {
+    let mut header = tar::Header::new_ustar();
+    header.set_path(name)?;
+    header.set_size(size);
+    header.set_mode(0o600);
+    header.set_mtime(0);
+    header.set_cksum();
+    Ok(header)
+}
+
+fn hex(sum: Digest) -> String {
+    sum.as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+/// The length and the first byte of a written state.
+#[derive(Default)]
+struct Measured {
+    size: u64,
+    format: Option<u8>,
+}
+
+impl Write for Measured {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.size += bytes.len() as u64;
+        self.format = self.format.or(bytes.first().copied());
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// Computes the checksum of the bytes that pass.
+struct Summed<T> {
+    inner: T,
+    sum: Context,
+}
+
+impl<T> Summed<T> {
+    fn new(inner: T) -> Summed<T> {
+        Summed { inner, sum: Context::new(&SHA256) }
+    }
+}
+
+impl<T: Read> Read for Summed<T> {
+    fn read(&mut self, to: &mut [u8]) -> io::Result<usize> {
+        self.inner.read(to).inspect(|read| self.sum.update(&to[..*read]))
+    }
+}
+
+impl<T: Write> Write for Summed<T> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.inner.write(bytes).inspect(|written| self.sum.update(&bytes[..*written]))
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.inner.flush()
+    }
+}
+
+/// Fails after a number of bytes, which can be raised while the tar reader owns this.
+struct Bounded<'a> {
+    from: &'a mut dyn Read,
+    left: &'a Cell<u64>,
+}
+
+impl Read for Bounded<'_> {
+    fn read(&mut self, to: &mut [u8]) -> io::Result<usize> {
+        let read = self.from.read(to)?;
+        let excess = || io::Error::other(format!("it has more than {ENVELOPE_MAX} bytes besides the state"));
+        self.left.set(self.left.get().checked_sub(read as u64).ok_or_else(excess)?);
+        Ok(read)
+    }
 }
 
 #[cfg(test)]
@@ -177,6 +261,23 @@ mod tests {
         state
     }
 
+    fn write(registry: &Registry, version: &str) -> Result<Vec<u8>, SnapshotError> {
+        let mut archive = Vec::new();
+        super::write(registry, version, &mut archive).map(|()| archive)
+    }
+
+    struct Unpacked {
+        meta: SnapshotMeta,
+        state: Vec<u8>,
+    }
+
+    fn read(mut archive: &[u8]) -> Result<Unpacked, SnapshotError> {
+        let mut state = Vec::new();
+        let meta =
+            super::read(&mut archive, |_, from| from.read_to_end(&mut state).map(drop).map_err(SnapshotError::Read))?;
+        Ok(Unpacked { meta, state })
+    }
+
     #[test]
     fn a_written_snapshot_can_be_read() {
         let registry = registry();
@@ -192,7 +293,7 @@ mod tests {
     fn an_archive_with_other_files_is_rejected() {
         let archive = write(&registry(), "1").unwrap();
         let with_more = [&archive[..], b"x"].concat();
-        assert!(matches!(read(&with_more), Err(SnapshotError::Trailing(1))));
+        assert!(matches!(read(&with_more), Err(SnapshotError::Trailing)));
         assert!(matches!(read(b"junk"), Err(SnapshotError::Read(_))));
         assert!(matches!(read(b""), Err(SnapshotError::Read(_))));
         let mut tar = tar::Builder::new(GzEncoder::new(Vec::new(), Compression::fast()));

@@ -10,7 +10,7 @@ use imbl::{OrdMap, OrdSet};
 
 use crate::table::{
     AclTables, AutopilotRow, ConfigTable, ConnectTable, CoordinateTable, DecisionRow, KvKey, MeshTable, QueryTable,
-    ServiceRow, SlotTable, Staged, TableIndexes, Tombstones,
+    RecentKeys, ServiceRow, SlotTable, Spool, Staged, TableIndexes, Tombstones,
 };
 use crate::topic::{ChangedTopics, Topic};
 
@@ -30,6 +30,9 @@ pub struct Registry {
     /// By node and instance (none for the node itself).
     pub(crate) decisions: OrdMap<(NodeName, InstanceId), Arc<DecisionRow>>,
     pub(crate) kv: OrdMap<KvKey, Arc<KvEntry>>,
+    /// The sum of the sizes of all keys.
+    pub(crate) kv_bytes: u64,
+    pub(crate) recent_keys: RecentKeys,
     pub(crate) sessions: OrdMap<Text, Arc<SessionRow>>,
     /// The sessions of each node.
     pub(crate) sessions_on: OrdSet<(NodeName, Text)>,
@@ -45,6 +48,8 @@ pub struct Registry {
     pub(crate) coordinates: CoordinateTable,
     pub(crate) mesh: MeshTable,
     pub(crate) staged: Option<Staged>,
+    /// Where this process keeps staged pieces; without one, in memory. Not part of the state.
+    pub(crate) spool: Option<Arc<dyn Spool>>,
     pub(crate) table_indexes: TableIndexes,
     /// How often this process has replaced the whole state. Not part of the state, and never written.
     pub(crate) restore_generation: u64,
@@ -73,10 +78,16 @@ impl Change<'_> {
 }
 
 impl Registry {
+    /// An empty registry that keeps the pieces of a restore in a spool.
+    #[must_use]
+    pub fn with_spool(spool: Arc<dyn Spool>) -> Registry {
+        Registry { spool: Some(spool), ..Registry::default() }
+    }
+
     /// Marks this state as the replacement of another one.
     #[must_use]
     pub fn replacing(self, other: &Registry) -> Registry {
-        Registry { restore_generation: other.restore_generation + 1, ..self }
+        Registry { restore_generation: other.restore_generation + 1, spool: other.spool.clone(), ..self }
     }
 
     /// The number of complete replacements before this state. Indexes of different generations cannot be compared.

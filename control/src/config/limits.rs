@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
+use callboard_cluster::QUOTA_DEFAULT;
 use callboard_proto::duration::GoDuration;
 use callboard_proto::kv::VALUE_MAX;
+use callboard_registry::RESTORE_MAX;
 use http::{HeaderName, HeaderValue};
 use ipnet::IpNet;
 
@@ -15,6 +17,8 @@ use super::sections::RequestKeys;
 const BODY_MAX: u64 = 2 * 1024 * 1024;
 /// The largest accepted limit for request headers, in bytes.
 const HEADERS_MAX: u64 = 4 * 1024 * 1024;
+/// The largest accepted quota, in bytes: a snapshot of twice the quota must be restorable.
+const QUOTA_MAX: u64 = RESTORE_MAX / 2;
 /// The largest accepted limit for the wait of a blocking query.
 const WAIT_MAX: Duration = Duration::from_secs(24 * 3600);
 
@@ -52,6 +56,8 @@ pub struct LimitSettings {
     pub kv_value_max: usize,
     /// The largest transaction, in bytes.
     pub txn_body_max: usize,
+    /// The quota of the registry, in bytes.
+    pub registry_max: usize,
     /// Rate limits.
     pub requests: RequestRates,
     /// The largest headers of one request, in bytes.
@@ -105,6 +111,7 @@ impl LimitSettings {
             node_connections_per_client: connections(keys.rpc_max_conns_per_client, 1024),
             kv_value_max: size("limits.kv_max_value_size", keys.kv_max_value_size, BODY_MAX, VALUE_MAX)?,
             txn_body_max: size("limits.txn_max_req_len", keys.txn_max_req_len, BODY_MAX, VALUE_MAX)?,
+            registry_max: size("limits.registry_max_size", keys.registry_max_size, QUOTA_MAX, QUOTA_DEFAULT as usize)?,
             requests: rates(&keys.request_limits)?,
             header_bytes_max: size(
                 "http_config.max_header_bytes",

@@ -150,6 +150,9 @@ keys! {
         pub(super) rpc_max_conns_per_client: Option<u64>,
         /// The largest value of a key in bytes, at most 2 MiB. Default: `524288`.
         pub(super) kv_max_value_size: Option<u64>,
+        /// The quota of the registry in bytes, at most 32 GiB; at it, the leader refuses writes that add data. Default:
+        /// `2147483648`.
+        pub(super) registry_max_size: Option<u64>,
         /// The largest transaction in bytes, at most 2 MiB. Default: `524288`.
         pub(super) txn_max_req_len: Option<u64>,
         /// Limits for the rate of requests.

@@ -28,8 +28,9 @@ pub(super) fn reload_log_level(reloader: &mut Reloader, log_level: LogLevel) {
     reloader.on_reload("log_level", move |config| Box::pin(std::future::ready(log_level(config.log.level))));
 }
 
-pub(super) fn reload_http_limits(reloader: &mut Reloader, rules: Arc<ArcSwap<HttpLimits>>) {
+pub(super) fn reload_http_limits(reloader: &mut Reloader, rules: Arc<ArcSwap<HttpLimits>>, cluster: Cluster) {
     reloader.on_reload("limits, http_config", move |config| {
+        cluster.quota().set_max(config.limits.registry_max as u64);
         rules.store(Arc::new(settings::http_limits(&config)));
         Box::pin(std::future::ready(Ok(())))
     });

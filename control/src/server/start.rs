@@ -108,6 +108,7 @@ impl Server {
         let authority = Authority::new(cluster.clone(), authority_options(&config, &identity));
         let (call, calls) = Exec::calls();
         let events = Events::new(cluster.clone(), identity.node_name.clone(), config.remote_exec.then_some(call));
+        cluster.quota().set_max(config.limits.registry_max as u64);
         let limits = Arc::new(ArcSwap::from_pointee(settings::http_limits(&config)));
         let folder = config.data_dir.as_ref().filter(|_| !config.dev);
         let list = folder.map(|folder| folder.join("definitions.json"));
@@ -128,7 +129,7 @@ impl Server {
         )?);
         let mut reloader = Reloader::new(process.flags, config.clone());
         reload_log_level(&mut reloader, process.log_level);
-        reload_http_limits(&mut reloader, limits.clone());
+        reload_http_limits(&mut reloader, limits.clone(), cluster.clone());
         reload_identity(&mut reloader, identity.clone(), cluster.clone());
         reload_tokens(&mut reloader, acl.clone(), config.clone());
         let grpc_tls = tls_for_grpc(&config, !listeners.grpc_tls.is_empty());

@@ -10,8 +10,8 @@ use callboard_proto::api::decode::{Unknown, from_value};
 use callboard_proto::api::discovery_chain::ChainRequest;
 use callboard_proto::api::proxy::{ProxyRequest, Upstream};
 use callboard_proto::config_entry::compile::Asked;
-use callboard_proto::config_entry::{ConfigEntry, EntryKind, ServiceIntentions, UpstreamConfig};
-use callboard_proto::intention::{End, Intention, sorted};
+use callboard_proto::config_entry::{EntryKind, UpstreamConfig};
+use callboard_proto::intention::sorted;
 use callboard_proto::{Instance, Node, NodeName};
 use callboard_registry::{Registry, Topic};
 use serde_json::Value;
@@ -182,21 +182,13 @@ fn add_inbound(
         }
         path => Address { socket_address: None, pipe: Some(Pipe { path: path.to_owned() }) },
     };
-    let entries: Vec<&ServiceIntentions> = registry
-        .configs(EntryKind::ServiceIntentions)
-        .filter_map(|row| match &*row.entry {
-            ConfigEntry::Intentions(entry) => Some(&**entry),
-            _ => None,
-        })
-        .collect();
-    let all = Intention::all(entries).filter(|intention| intention.concerns(End::Destination, service));
     let (listener, application) = inbound(&Inbound {
         service,
         protocol,
         public: Address::of(bind, port.unwrap_or(instance.port)),
         local,
         certificates,
-        intentions: &sorted(all),
+        intentions: &sorted(registry.intentions_to(service)),
         default: xds.authority.default_action(),
         id,
     });

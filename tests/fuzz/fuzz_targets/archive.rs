@@ -46,8 +46,13 @@ fuzz_target!(|input: &[u8]| {
 });
 
 fn read(archive: &[u8]) {
-    let Ok(unpacked) = snapshot::read(archive) else { return };
-    let mut registry = Registry::read_from(&mut unpacked.state.as_slice()).expect("the archive was checked before");
+    let mut state = None;
+    let read = snapshot::read::<snapshot::SnapshotError>(&mut &*archive, |_, from| {
+        state = Some(Registry::read_from(from)?);
+        Ok(())
+    });
+    let (Ok(_), Some(mut registry)) = (read, state) else { return };
+    snapshot::verify(&mut &*archive).expect("an archive that can be restored is valid");
     // Different bytes may encode the same state; the written form is canonical.
     let written = bytes(&registry);
     let again = Registry::read_from(&mut written.as_slice()).expect("a written state is readable");

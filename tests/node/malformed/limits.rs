@@ -67,7 +67,7 @@ fn a_request_beyond_a_limit_is_refused_at_once() {
         let text = promptly(|| node.http.put(path, &deep).text());
         assert!(text.contains("127 levels"), "{path}: {text}");
     }
-    for (path, limit) in [("/v1/config", 512 << 10), ("/v1/kv/a", 512 << 10), ("/v1/snapshot", 256 << 20)] {
+    for (path, limit) in [("/v1/config", 512 << 10), ("/v1/kv/a", 512 << 10), ("/v1/snapshot", 4_u64 << 30)] {
         let text = promptly(|| {
             let mut connection = Connection::open(node.http.address).expect("the node listens");
             let head = format!("PUT {path} HTTP/1.1\r\nHost: a\r\nContent-Length: {}\r\n\r\n", limit + 1);

@@ -10,6 +10,7 @@ use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use callboard_cluster::acl::Access;
+use callboard_proto::Index;
 use callboard_registry::Registry;
 use parking_lot::Mutex;
 use twox_hash::XxHash3_64;
@@ -68,6 +69,8 @@ pub(super) struct Position(Option<u64>);
 struct Changes {
     /// The state that the lines lead to.
     age: Option<AnswerAge>,
+    /// The index of the whole registry when the rows were last known to be current.
+    checked: Index,
     rows: ByText<Row>,
     /// Increases with each comparison; rows that were not seen in the last one are gone.
     round: u64,
@@ -106,6 +109,7 @@ impl Feed {
         let registry = registry();
         let age = AnswerAge { restore_generation: registry.restore_generation(), index: question.index(&registry) };
         let encoded = if changes.age == Some(age) { None } else { changes.advance(age, &registry, question, access) };
+        changes.checked = registry.index();
         let whole = || {
             let body = encoded.or_else(|| changes.last.clone());
             let body = whole_line(age, &body.unwrap_or_else(|| whole_answer(question, &registry, access)));
@@ -131,8 +135,7 @@ impl Changes {
         question: &dyn BlockingQuery,
         access: &Access,
     ) -> Option<Bytes> {
-        let before = self.age.replace(age).filter(|before| before.restore_generation == age.restore_generation);
-        let follows = before.is_some();
+        let follows = self.age.replace(age).is_some_and(|before| before.restore_generation == age.restore_generation);
         self.round += 1;
         if !follows {
             self.rows.clear();
@@ -161,9 +164,9 @@ impl Changes {
                 None => {}
             }
         };
-        let is_partial = before.is_some_and(|before| {
-            question.rows_since(before.index, registry, access, &mut |id, version, row| compare(id, version, row, true))
-        });
+        let is_partial = follows
+            && question
+                .rows_since(self.checked, registry, access, &mut |id, version, row| compare(id, version, row, true));
         if !is_partial && !question.rows(registry, access, &mut |id, version, row| compare(id, version, row, false)) {
             let answer = whole_answer(question, registry, access);
             if !follows {

@@ -169,6 +169,19 @@ impl BlockingQuery for Tree {
         true
     }
 
+    fn rows_since(&self, index: Index, registry: &Registry, access: &Access, see: &mut SeeRow<'_>) -> bool {
+        let Some(changed) = registry.kv_changed_since(&self.prefix, index) else { return false };
+        if let Show::Keys { .. } = self.show {
+            // New values leave a list of keys as it is.
+            return changed.iter().all(|key| registry.kv_get(key).is_some_and(|entry| entry.created <= index));
+        }
+        for key in changed.into_iter().filter(|key| access.allows(Resource::Key, key, Level::Read)) {
+            let entry = registry.kv_get(key);
+            see(&[key], entry.map_or(0, |entry| entry.modified.0), &|| Some(encode(&KvShown::of(entry?), false)));
+        }
+        true
+    }
+
     fn answer(&self, registry: &Registry, access: &Access) -> Answer {
         let mut entries = registry
             .kv_under(&self.prefix)

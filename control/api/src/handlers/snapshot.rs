@@ -2,23 +2,29 @@
 //!
 //! An archive contains every secret, so both need the permission `acl:write`.
 
+use std::io::{self, Read};
 use std::time::Duration;
 
 use callboard_cluster::identity::VERSION;
+use callboard_cluster::{Cluster, Restore};
 use callboard_proto::CheckStatus;
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::check::SERF_HEALTH;
-use callboard_registry::snapshot::{self, ARCHIVE_MAX, SnapshotError};
-use callboard_registry::{Command, Registry};
+use callboard_registry::snapshot::{self, SnapshotError};
+use callboard_registry::{Command, PIECE_MAX, Piece, Registry};
 use http::HeaderValue;
 use http::header::CONTENT_TYPE;
-use tracing::info;
+use tokio::runtime::Handle;
+use tracing::{info, warn};
 
+use crate::api::Api;
 use crate::read_headers::stamp;
 use crate::reply::{self, Failure, Response};
 use crate::request::Call;
+use crate::request_body::RequestBody;
 use crate::route::{Route, get, put};
 use crate::route_schema::{Body, MODES};
+use crate::transfer::{self, PieceReader};
 
 pub(crate) const ROUTES: &[Route] = &[Route {
     path: "/v1/snapshot",
@@ -30,47 +36,97 @@ pub(crate) const ROUTES: &[Route] = &[Route {
     ],
 }];
 
-/// Runs long work on a thread of its own.
-async fn run_on_thread<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, SnapshotError> + Send + 'static,
-) -> Result<T, Failure> {
-    let done = tokio::task::spawn_blocking(work).await;
-    let done = done.map_err(|error| Failure::Refused(format!("processing the archive was interrupted: {error}")))?;
-    done.map_err(|error| Failure::Refused(error.to_string()))
+impl From<SnapshotError> for Failure {
+    fn from(error: SnapshotError) -> Failure {
+        Failure::Refused(error.to_string())
+    }
 }
 
 async fn save(call: &Call<'_>) -> Result<Response, Failure> {
     let options = call.read_options()?;
     call.permit(Resource::Acl, "", Level::Write)?;
     let view = call.api.cluster.query(options.consistency).await?;
-    let registry = view.registry.clone();
-    let archive = run_on_thread(move || snapshot::write(&registry, VERSION)).await?;
-    info!(index = %view.registry.index(), bytes = archive.len(), "saved the registry to a snapshot");
-    let mut response = reply::bytes(archive.into());
+    let (registry, index) = (view.registry.clone(), view.registry.index());
+    let mut response = Response::new(transfer::written_by(move |to| {
+        let written = snapshot::write(&registry, VERSION, to);
+        match written {
+            Ok(()) => info!(%index, "saved the registry to a snapshot"),
+            Err(_) => warn!(%index, "the client stopped reading a snapshot; it is incomplete"),
+        }
+        written.map_err(io::Error::other)
+    }));
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/x-gzip"));
-    stamp(&mut response, view.registry.index(), &view, &options);
+    stamp(&mut response, index, &view, &options);
     Ok(response)
 }
 
 async fn restore(call: &mut Call<'_>) -> Result<Response, Failure> {
     call.check_datacenter(call.params.get("dc").unwrap_or(""))?;
     call.permit(Resource::Acl, "", Level::Write)?;
-    let archive = call.body(ARCHIVE_MAX).await?;
-    let bytes = archive.len();
-    let unpacked = run_on_thread(move || snapshot::read(&archive)).await?;
-    if !call.api.cluster.all_read(Registry::commands_in(&unpacked.state), Duration::ZERO).await {
-        let reason = "the snapshot contains secrets of tokens or operators' decisions, which a server of an earlier release cannot read; upgrade all servers first";
-        return Err(Failure::BadRequest(reason.to_owned()));
-    }
-    call.api.cluster.restore(&unpacked.state).await?;
-    register_again(call).await?;
-    info!(bytes, "replaced the registry with a snapshot");
+    let api = call.api.shared()?;
+    check_size(&api.cluster, call.body.as_ref().and_then(RequestBody::length).unwrap_or(0))?;
+    transfer::upload(call.body.as_mut(), |pieces| async move {
+        // The thread outlives a cancelled request, so the restore is always finished or aborted.
+        let done = tokio::task::spawn_blocking(move || restore_from(&api, &mut PieceReader::new(pieces))).await;
+        done.map_err(|error| Failure::Refused(format!("processing the archive was interrupted: {error}")))?
+    })
+    .await?;
     Ok(reply::empty())
 }
 
+/// A registry can somewhat exceed its quota, and its snapshot must still be accepted.
+fn check_size(cluster: &Cluster, size: u64) -> Result<(), Failure> {
+    let max = cluster.quota().max() * 2;
+    if size > max {
+        let text = format!("the snapshot has {size} bytes; at most {max} are accepted, twice limits.registry_max_size");
+        return Err(Failure::TooLarge(text));
+    }
+    Ok(())
+}
+
+/// Sends the state to the log while it arrives. It replaces the registry only after the whole archive has been verified.
+fn restore_from(api: &Api, archive: &mut dyn Read) -> Result<(), Failure> {
+    let (runtime, cluster) = (Handle::current(), &api.cluster);
+    let mut begun = None;
+    let read = snapshot::read(archive, |size, state| {
+        check_size(cluster, size)?;
+        let mut piece = next_piece(state)?;
+        if !runtime.block_on(cluster.all_read(Registry::commands_to_restore(&piece.0, size), Duration::ZERO)) {
+            let reason = "the snapshot contains secrets of tokens, operators' decisions or more than 1 GiB, which a server of an earlier release cannot read; upgrade all servers first";
+            return Err(Failure::BadRequest(reason.to_owned()));
+        }
+        let restore = begun.insert(runtime.block_on(Restore::begin(cluster, size))?);
+        while !piece.0.is_empty() {
+            runtime.block_on(restore.add(piece))?;
+            piece = next_piece(state)?;
+        }
+        Ok(())
+    });
+    let Some(restore) = begun else { return read.map(drop) };
+    match read {
+        Ok(meta) => {
+            runtime.block_on(restore.finish())?;
+            info!(bytes = meta.size, "replaced the registry with a snapshot");
+            runtime.block_on(register_again(api))
+        }
+        Err(failure) => {
+            runtime.block_on(restore.abort());
+            warn!(error = &failure as &dyn std::error::Error, "aborted a restore; the registry is unchanged");
+            Err(failure)
+        }
+    }
+}
+
+/// The next piece of a state; empty at its end.
+fn next_piece(state: &mut dyn Read) -> Result<Piece, SnapshotError> {
+    let mut bytes = Vec::with_capacity(PIECE_MAX);
+    state.take(PIECE_MAX as u64).read_to_end(&mut bytes)?;
+    Ok(Piece(bytes.into()))
+}
+
 /// Registers this node again: the archive may come from a cluster that does not know it.
-async fn register_again(call: &Call<'_>) -> Result<(), Failure> {
-    let (cluster, own) = (&call.api.cluster, call.api.identity.registration());
+async fn register_again(api: &Api) -> Result<(), Failure> {
+    let (cluster, own) = (&api.cluster, api.identity.registration());
     let registry = cluster.registry();
     let node = &own.node;
     if registry.node(&node.name).is_some_and(|known| known.id != node.id)

@@ -55,7 +55,7 @@ pub(super) async fn handle(
 ) -> Response<Body> {
     let path = request.uri().path().to_owned();
     if path.starts_with(HTTP) {
-        return answer_http(cluster, handlers, caller, request).await.map(Either::Left);
+        return answer_http(cluster, handlers, caller, request).await;
     }
     if let Some(streams) = handlers.streams.as_ref().filter(|_| path.starts_with(XDS)) {
         return streams(request).await.map(Either::Right);
@@ -80,11 +80,11 @@ async fn answer_http(
     handlers: &RpcHandlers,
     caller: &Caller,
     request: Request<Incoming>,
-) -> Response<Full<Bytes>> {
+) -> Response<Body> {
     let Some(access) = &handlers.access_control else {
         let mut response = Response::new(Full::from(NOT_SERVED));
         *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
-        return response;
+        return response.map(Either::Left);
     };
     let agent = agent_of(caller, request.headers()).unwrap_or_default();
     // The log index that the agent has already shown to its clients.
@@ -92,13 +92,13 @@ async fn answer_http(
     if !cluster.forwarder.catches_up(shown.unwrap_or(0)).await {
         let mut response = Response::new(Full::from("this server is behind"));
         *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
-        return response;
+        return response.map(Either::Left);
     }
     let mut response = access.answer(agent, request).await;
     // The leader's own log index is newer than its status; a follower has waited for its effect.
     let index = cluster.log_index().await.unwrap_or(0).max(cluster.status().applied);
     response.headers_mut().insert(LOG_INDEX, HeaderValue::from(index));
-    response.map(Full::new)
+    response.map(|body| Either::Right(tonic::body::Body::new(body)))
 }
 
 /// The client agent that sent a request; `None` for a server.
@@ -238,6 +238,9 @@ async fn write(
     let (batch, suffix) = log_entry::decode_with_suffix(&entry).map_err(|error| malformed(error.to_string()))?;
     if let Some(Err(error)) = agent.map(|agent| handlers.permit(&agent, &batch)) {
         return Ok(encode(&Err::<CommittedWrite, _>(error)));
+    }
+    if let Err(error) = cluster.check_quota(&batch) {
+        return Ok(encode(&Err::<CommittedWrite, _>(RequestError::from(error))));
     }
     let entry = if batch.iter().any(Command::may_move_address) && cluster.keeps_addresses() {
         let batch: Vec<Command> = batch.into_iter().map(Command::keeping_addresses).collect();

@@ -35,6 +35,7 @@ mod multiplexed;
 mod pooled;
 mod refusals;
 mod serve;
+mod streamed;
 mod tls;
 mod wire;
 

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use callboard_consensus::Rpc;
 use callboard_registry::{Command, KvCondition};
 use http::{Request, Response};
+use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use rustls::pki_types::ServerName;
 use rustls::pki_types::pem::PemObject as _;
@@ -85,7 +86,8 @@ impl AccessControl for Open {
     }
 
     fn answer(&self, _agent: Agent, _request: Request<Incoming>) -> AgentResponse<'_> {
-        Box::pin(std::future::ready(Response::new("answered".into())))
+        let body = "answered".to_owned().map_err(std::io::Error::other).boxed_unsync();
+        Box::pin(std::future::ready(Response::new(body)))
     }
 }
 

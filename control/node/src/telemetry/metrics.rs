@@ -56,6 +56,8 @@ pub(super) struct StateGauges {
     pub(super) index: Gauge<u64, AtomicU64>,
     pub(super) nodes: Gauge,
     pub(super) services: Gauge,
+    size: Gauge<u64, AtomicU64>,
+    quota: Gauge<u64, AtomicU64>,
     pub(super) waiters: Gauge,
     presences: Gauge<u64, AtomicU64>,
     pub(super) wakeups: Counter,
@@ -202,6 +204,8 @@ impl StateGauges {
         series.register("catalog_index", "Index of the registry", self.index.clone());
         series.register("catalog_nodes", "Nodes in the registry", self.nodes.clone());
         series.register("catalog_services", "Services in the registry", self.services.clone());
+        series.register("registry_size_bytes", "Size of the registry, as the quota counts it", self.size.clone());
+        series.register("registry_quota_bytes", "Quota of the registry", self.quota.clone());
         series.register("watch_waiters", "Blocked reads", self.waiters.clone());
         series.register("watch_wakeups", "Readers woken by a change", self.wakeups.clone());
         series.register("presences", "Processes whose end this leader would notice", self.presences.clone());
@@ -230,6 +234,8 @@ impl StateGauges {
         self.index.set(registry.index().0);
         self.nodes.set(count(registry.nodes().count()));
         self.services.set(count(registry.services().count()));
+        self.size.set(cluster.quota().size(&registry));
+        self.quota.set(cluster.quota().max());
         set(&self.wakeups, cluster.hub().wakeups());
         for (record_type, code, count) in dns.queries() {
             set(&self.dns.get_or_create(&[("type", record_type), ("rcode", code)]), count);

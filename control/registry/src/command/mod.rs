@@ -32,6 +32,7 @@ pub use registration::{Missing, NodeUpdate, Prune, Registration};
 pub use release::{
     ADDRESS_COMMANDS, DECISION_COMMANDS, NEWEST_COMMANDS, SECRET_COMMANDS, entry_beginning, known_entry,
 };
+pub(crate) use restore::RESTORE_RELEASED_MAX;
 pub use restore::{PIECE_MAX, Piece, RESTORE_MAX, RestoreCommand};
 pub use txn::{KvVerb, RowVerb, TxnFault, TxnOp, TxnOutcome, TxnRow};
 pub use write::Command;

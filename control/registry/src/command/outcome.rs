@@ -97,4 +97,8 @@ pub enum Refusal {
     /// Applying the command failed because of an error in this program.
     #[error("the command cannot be applied; the log of the leader has the reason")]
     Inapplicable,
+    /// The leader did not propose the command, because the registry has reached its quota. Between nodes it is sent as
+    /// text, which every release reads.
+    #[error("{0}")]
+    Quota(String),
 }

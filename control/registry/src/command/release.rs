@@ -5,13 +5,14 @@
 //! 0.3.0 does not know begins with a mark and the name of the release that added the command: the member stops there. The
 //! mark belongs to the log; the numbers and names are here, beside the commands.
 
+use super::restore::{RESTORE_RELEASED_MAX, RestoreCommand};
 use super::{AclCommand, Command};
 
 /// The number of [`AclCommand::WithSecrets`].
 pub const SECRET_COMMANDS: u32 = 1;
 /// The number of [`Command::Decide`].
 pub const DECISION_COMMANDS: u32 = 2;
-/// The number of [`Command::KeepAddresses`].
+/// The number of [`Command::KeepAddresses`], and of a restore of more than 1 GiB.
 pub const ADDRESS_COMMANDS: u32 = 3;
 /// The number of the newest commands that this release reads.
 pub const NEWEST_COMMANDS: u32 = ADDRESS_COMMANDS;
@@ -41,6 +42,9 @@ fn number(command: &Command) -> Option<u32> {
         Command::Acl(AclCommand::WithSecrets { .. }) => Some(SECRET_COMMANDS),
         Command::Decide(_) => Some(DECISION_COMMANDS),
         Command::KeepAddresses(_) => Some(ADDRESS_COMMANDS),
+        Command::Restore(RestoreCommand::Begin { size, .. }) => {
+            (*size > RESTORE_RELEASED_MAX).then_some(ADDRESS_COMMANDS)
+        }
         _ => None,
     }
 }

@@ -6,7 +6,9 @@ use callboard_proto::text::Text;
 use serde::{Deserialize, Serialize};
 
 /// The maximum size of a state, in bytes.
-pub const RESTORE_MAX: u64 = 1 << 30;
+pub const RESTORE_MAX: u64 = 64 << 30;
+/// The maximum size of a state that every release restores, in bytes.
+pub(crate) const RESTORE_RELEASED_MAX: u64 = 1 << 30;
 /// The maximum size of a piece, in bytes.
 pub const PIECE_MAX: usize = 256 * 1024;
 
@@ -38,7 +40,7 @@ pub enum RestoreCommand {
 
 /// Bytes of a state, which may contain secrets and are not printed.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
-pub struct Piece(pub Arc<[u8]>);
+pub struct Piece(#[serde(with = "super::value_bytes")] pub Arc<[u8]>);
 
 impl std::fmt::Debug for Piece {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {

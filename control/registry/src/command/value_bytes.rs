@@ -9,6 +9,6 @@ pub(crate) fn serialize<S: Serializer>(value: &[u8], to: S) -> Result<S::Ok, S::
     to.serialize_bytes(value)
 }
 
-pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Arc<[u8]>, D::Error> {
+pub(crate) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Arc<[u8]>, D::Error> {
     Bytes::deserialize(from).map(|value| value[..].into())
 }

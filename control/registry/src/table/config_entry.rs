@@ -7,6 +7,10 @@ use callboard_proto::config_entry::{ConfigEntry, EntryKind, InvalidEntry, chain}
 use callboard_proto::text::Text;
 use imbl::OrdMap;
 
+/// The kinds of entries that depend on other entries.
+const CHECKED: [EntryKind; 4] =
+    [EntryKind::ServiceRouter, EntryKind::ServiceSplitter, EntryKind::ServiceResolver, EntryKind::ServiceIntentions];
+
 /// A stored entry.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ConfigRow {
@@ -49,13 +53,22 @@ impl chain::Entries for ConfigTable {
 impl ConfigTable {
     /// Checks the rules between all entries.
     pub(crate) fn check(&self) -> Result<(), InvalidEntry> {
-        for kind in [
-            EntryKind::ServiceRouter,
-            EntryKind::ServiceSplitter,
-            EntryKind::ServiceResolver,
-            EntryKind::ServiceIntentions,
-        ] {
-            for row in self.of(kind) {
+        CHECKED.into_iter().flat_map(|kind| self.of(kind)).try_for_each(|row| chain::check(self, row.entry.name()))
+    }
+
+    /// As [`Self::check`], after one entry of a valid table has changed: checks only what that entry can break.
+    pub(crate) fn check_change(&self, before: &ConfigTable, kind: EntryKind, name: &Text) -> Result<(), InvalidEntry> {
+        let affects_chains = match kind {
+            EntryKind::ProxyDefaults => return self.check(),
+            EntryKind::ServiceDefaults => chain::protocol(self, name) != chain::protocol(before, name),
+            EntryKind::ServiceSplitter | EntryKind::ServiceResolver => true,
+            _ => false,
+        };
+        for kind in CHECKED {
+            // Intentions depend on their own service only.
+            if affects_chains && kind != EntryKind::ServiceIntentions {
+                self.of(kind).try_for_each(|row| chain::check(self, row.entry.name()))?;
+            } else if let Some(row) = self.rows.get(&(kind, name.clone())) {
                 chain::check(self, row.entry.name())?;
             }
         }

@@ -40,6 +40,13 @@ pub(crate) struct QueryTable {
     pub(crate) changed: Index,
 }
 
+impl PartialEq for QueryRow {
+    /// The other fields are parsed from the body.
+    fn eq(&self, other: &QueryRow) -> bool {
+        (&self.body, self.created, self.modified) == (&other.body, other.created, other.modified)
+    }
+}
+
 impl QueryRow {
     /// Parses a stored row.
     pub(crate) fn read(body: QueryBody, created: Index, modified: Index) -> Result<QueryRow, String> {

@@ -39,9 +39,10 @@ impl Tombstones {
         self.by_key.get(key).copied().unwrap_or(self.floor)
     }
 
-    pub(crate) fn newest_under(&self, prefix: &str) -> Index {
+    /// The indexes of the deletions below a prefix.
+    pub(crate) fn under(&self, prefix: &str) -> impl Iterator<Item = Index> {
         let start: Text = prefix.into();
-        let tombstones = self.by_key.range(start..).take_while(|(key, _)| key.starts_with(prefix));
-        tombstones.map(|(_, index)| *index).max().unwrap_or_default()
+        let tombstones = self.by_key.range(start..).take_while(move |(key, _)| key.starts_with(prefix));
+        tombstones.map(|(_, index)| *index)
     }
 }

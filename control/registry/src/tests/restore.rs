@@ -85,3 +85,15 @@ fn pieces_of_another_restore_are_refused() {
     assert!(refused(ask(RestoreCommand::Finish { id: "a".into() })));
     assert!(refused(ask(RestoreCommand::Finish { id: "b".into() })), "the state is incomplete");
 }
+
+#[test]
+fn a_restore_shares_equal_keys_and_replaces_the_others() {
+    let (kept, mut registry) = (filled(30), filled(20));
+    for key in ["a", "k/1", "k/15x", "z"] {
+        apply(&mut registry, set(key, b"later", KvCondition::Always));
+    }
+    let before = registry.clone();
+    assert_eq!(restore(&mut registry, &bytes(&kept), &mut ChangedTopics::default()), Outcome::Done);
+    assert_eq!(bytes(&registry), bytes(&kept));
+    assert!(std::sync::Arc::ptr_eq(registry.kv_get("k/2").unwrap(), before.kv_get("k/2").unwrap()));
+}

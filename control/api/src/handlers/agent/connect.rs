@@ -6,11 +6,10 @@ use callboard_proto::api::connect::{AuthorizeAnswer, AuthorizeRequest, CaRoots, 
 use callboard_proto::api::decode::{Unknown, from_slice};
 use callboard_proto::api::meta;
 use callboard_proto::index::wait_for;
-use callboard_proto::intention::{Intention, ServiceId, decide};
+use callboard_proto::intention::{ServiceId, decide};
 use http::{HeaderName, HeaderValue};
 
 use crate::handlers::connect::ca::{Shape, roots};
-use crate::handlers::connect::intention_input::rows;
 use crate::read_headers::stamp_cache;
 use crate::reply::{Failure, Response, json};
 use crate::request::{BODY_MAX, Call};
@@ -88,7 +87,7 @@ async fn authorize(call: &mut Call<'_>) -> Result<Response, Failure> {
     call.permit(Resource::Service, &asked.target, Level::Write)?;
     let view = call.api.cluster.query(options.consistency).await?;
     let default = call.api.authority.default_action();
-    let intentions = Intention::all(rows(&view.registry).map(|(_, entry)| entry));
+    let intentions = view.registry.intentions_to(&asked.target);
     let verdict = decide(intentions, &caller.service, &asked.target, default);
     let answer = AuthorizeAnswer { authorized: verdict.is_allowed(), reason: verdict.reason().into() };
     let mut response = json(&answer, call.pretty());

@@ -97,8 +97,8 @@ const BOTH_ENDS: &[Parameter] = &[
     parameter("source-type", "Always consul", Value::Text),
 ];
 
-fn all(registry: &Registry) -> Vec<Intention<'_>> {
-    sorted(Intention::all(rows(registry).map(|(_, entry)| entry)))
+fn all(registry: &Registry) -> impl Iterator<Item = Intention<'_>> {
+    Intention::all(rows(registry).map(|(_, entry)| entry))
 }
 
 /// Whether the caller may see an intention, which needs permission for either of its services.
@@ -147,7 +147,7 @@ async fn check(call: &mut Call<'_>) -> Result<Response, Failure> {
     call.permit(Resource::Service, &destination, Level::Read)?;
     let view = call.api.cluster.query(options.consistency).await?;
     let default = call.api.authority.default_action();
-    let intentions = Intention::all(rows(&view.registry).map(|(_, entry)| entry));
+    let intentions = view.registry.intentions_to(&destination);
     let allowed = decide(intentions, &source, &destination, default).is_allowed();
     Ok(json(&IntentionCheck { allowed }, call.pretty()))
 }
@@ -204,7 +204,7 @@ impl BlockingQuery for All {
     }
 
     fn answer(&self, registry: &Registry, access: &Access) -> Answer {
-        let seen = all(registry).into_iter().filter(|intention| visible(access, intention));
+        let seen = sorted(all(registry)).into_iter().filter(|intention| visible(access, intention));
         let shown: Vec<IntentionShown> =
             seen.map(|intention| show(registry, &intention)).filter(|row| self.filter.matches(row)).collect();
         Answer::Json(encode(&shown, self.pretty))
@@ -237,10 +237,13 @@ impl BlockingQuery for Matching {
     }
 
     fn answer(&self, registry: &Registry, access: &Access) -> Answer {
-        let all = all(registry);
         let of = |name: &String| {
             let seen = access.allows(Resource::Intention, name, Level::Read);
-            let some = all.iter().filter(|intention| seen && intention.concerns(self.end, name));
+            let found = match self.end {
+                End::Destination => sorted(registry.intentions_to(name)),
+                End::Source => sorted(all(registry).filter(|intention| intention.concerns(End::Source, name))),
+            };
+            let some = found.iter().filter(|_| seen);
             (name.clone(), some.map(|intention| show(registry, intention)).collect::<Vec<_>>())
         };
         let shown: BTreeMap<String, Vec<IntentionShown>> = self.names.iter().map(of).collect();
@@ -267,14 +270,13 @@ struct One {
 
 impl One {
     fn find<'a>(&self, registry: &'a Registry) -> Option<Intention<'a>> {
-        let mut all = Intention::all(rows(registry).map(|(_, entry)| entry));
-        all.find(|intention| match &self.which {
-            Which::Ends(source, destination) => {
+        match &self.which {
+            Which::Ends(source, destination) => registry.intentions_to(destination).find(|intention| {
                 intention.source.name.eq_ignore_ascii_case(source)
                     && intention.destination.eq_ignore_ascii_case(destination)
-            }
-            Which::Id(id) => intention.source.legacy_id == *id,
-        })
+            }),
+            Which::Id(id) => all(registry).find(|intention| intention.source.legacy_id == *id),
+        }
     }
 }
 
