@@ -10,6 +10,7 @@
 //! | `decisions` | an operator's drain, maintenance and weight |
 //! | `events`, `coordinates` | user events and network coordinates |
 //! | `node_port`, `readable_secrets` | the RPC port; the secrets of tokens |
+//! | `size` | large snapshots and files, the quota, the cost of a change among many rows |
 //! | `upgrade` | data and clusters of released versions |
 
 mod client_agent;
@@ -26,4 +27,5 @@ mod membership;
 mod node_port;
 mod owners;
 mod readable_secrets;
+mod size;
 mod upgrade;

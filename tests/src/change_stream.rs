@@ -47,10 +47,12 @@ impl ChangeStream {
     /// # Panics
     /// When a line is not as documented.
     pub fn next_line(&mut self) -> io::Result<Value> {
+        let mut searched = 0;
         let end = loop {
-            if let Some(end) = self.arrived.iter().position(|byte| *byte == b'\n') {
-                break end;
+            if let Some(end) = self.arrived[searched..].iter().position(|byte| *byte == b'\n') {
+                break searched + end;
             }
+            searched = self.arrived.len();
             if !self.connection.read_chunk(&mut self.arrived)? {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }

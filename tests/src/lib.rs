@@ -6,6 +6,7 @@
 //! | `process` | a child process, killed when the value is dropped |
 //! | `node` | a control node on free ports: start, kill, start again |
 //! | `change_stream` | a client of change streams that keeps the rows |
+//! | `change_cost` | the CPU time of one change among many rows |
 //! | `member` | a member of a cluster |
 //! | `servers` | three servers, one of which can be cut off |
 //! | `http` | a small blocking HTTP/1.1 client, which also sends malformed requests |
@@ -28,6 +29,7 @@
 pub mod backend;
 pub mod binaries;
 pub mod cargo;
+pub mod change_cost;
 pub mod change_stream;
 pub mod conformance;
 pub mod description;

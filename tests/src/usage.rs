@@ -15,6 +15,8 @@ pub struct Resident {
     pub own: u64,
     /// Pages of files, mainly code, which all processes of a binary share.
     pub files: u64,
+    /// The highest total so far.
+    pub peak: u64,
 }
 
 /// Reads the resident memory of a process.
@@ -24,7 +26,12 @@ pub struct Resident {
 pub fn resident(pid: u32) -> ProcResult<Resident> {
     let status = Status::from_file(format!("/proc/{pid}/status"))?;
     let bytes = |kilobytes: Option<u64>| kilobytes.map(|size| size * 1024).ok_or("the process has no memory");
-    Ok(Resident { all: bytes(status.vmrss)?, own: bytes(status.rssanon)?, files: bytes(status.rssfile)? })
+    Ok(Resident {
+        all: bytes(status.vmrss)?,
+        own: bytes(status.rssanon)?,
+        files: bytes(status.rssfile)?,
+        peak: bytes(status.vmhwm)?,
+    })
 }
 
 /// Reads the CPU time of a process, including threads that have ended, in steps of a clock tick.

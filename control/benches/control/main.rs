@@ -11,6 +11,7 @@ mod bare;
 mod churn;
 mod client;
 mod etcd;
+mod growth;
 mod idle;
 mod memory;
 mod needs;
@@ -40,9 +41,9 @@ struct Effort {
     time: Duration,
 }
 
-const PARTS: [&str; 16] = [
+const PARTS: [&str; 17] = [
     "kv", "kv3", "idle", "scale", "health", "get", "watch", "streams", "sidecar", "register", "churn", "dns", "memory",
-    "restart", "agents", "xds",
+    "restart", "agents", "xds", "growth",
 ];
 
 fn main() -> Result<()> {
@@ -111,6 +112,9 @@ fn main() -> Result<()> {
     }
     if wants("xds") {
         runtime.block_on(xds::measure(&mut table))?;
+    }
+    if wants("growth") {
+        runtime.block_on(growth::measure(&mut table, effort))?;
     }
     println!("{table}");
     Ok(())

@@ -12,7 +12,7 @@ use tempfile::TempDir;
 
 use crate::client::Connection;
 
-const PROGRAM: &str = env!("CARGO_BIN_EXE_callboard");
+pub(crate) const PROGRAM: &str = env!("CARGO_BIN_EXE_callboard");
 /// The time limit of a start.
 const START_MAX: Duration = Duration::from_secs(30);
 

@@ -27,6 +27,10 @@ pub(crate) const STEPS: &[Step] = &[
     Step::new("outage", "a host without servers for a minute", || {
         soak("cluster", "local_state::", &[("CALLBOARD_OUTAGE", "60s")])
     }),
+    Step::new("snapshot", "the memory for saving and restoring 1 GiB", || {
+        soak("cluster", "size::snapshots::long_", &[])
+    }),
+    Step::new("files", "files near the limits, within 700 MiB", || soak("cluster", "size::files::long_", &[])),
     Step::new("sidecar", "a million requests while sidecars are replaced", || {
         soak("data_plane", "replacement::", &[("CALLBOARD_SIDECAR_LONG", "1")])
     }),
