@@ -33,7 +33,7 @@ pub enum Error {
         /// Its name.
         name: String,
     },
-    /// The text begins like JSON but is invalid.
+    /// The text begins like JSON but is invalid, or a text of either syntax has too many values.
     Json(String),
 }
 
