@@ -11,6 +11,7 @@
 //! | `decisions` | an operator's drain, maintenance and weight |
 //! | `events`, `coordinates` | user events and network coordinates |
 //! | `node_port`, `readable_secrets` | the RPC port; the secrets of tokens |
+//! | `size` | large snapshots and files, the quota, the cost of a change among many rows |
 //! | `upgrade` | data and clusters of released versions |
 
 mod client_agent;
@@ -29,4 +30,5 @@ mod membership;
 mod node_port;
 mod owners;
 mod readable_secrets;
+mod size;
 mod upgrade;

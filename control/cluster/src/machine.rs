@@ -16,6 +16,7 @@ use tracing::error;
 
 use crate::lock_delay::LockDelays;
 use crate::log_entry::{self, Unreadable};
+use crate::spool::FileSpool;
 use crate::state_hash::StateHashes;
 use crate::watch::Hub;
 use crate::write_outcomes::WriteOutcomes;
@@ -28,6 +29,7 @@ pub(crate) struct RegistryMachine {
     lock_delays: LockDelays,
     outcomes: WriteOutcomes,
     pub(crate) hashes: Arc<StateHashes>,
+    spool: Arc<FileSpool>,
 }
 
 impl RegistryMachine {
@@ -37,7 +39,21 @@ impl RegistryMachine {
         lock_delays: LockDelays,
         outcomes: WriteOutcomes,
     ) -> RegistryMachine {
-        RegistryMachine { registry: Registry::default(), published, hub, lock_delays, outcomes, hashes: Arc::default() }
+        RegistryMachine {
+            registry: Registry::default(),
+            published,
+            hub,
+            lock_delays,
+            outcomes,
+            hashes: Arc::default(),
+            spool: Arc::default(),
+        }
+    }
+
+    /// Sets where a new machine keeps the pieces of a restore.
+    pub(crate) fn with_spool(self, spool: FileSpool) -> RegistryMachine {
+        let spool = Arc::new(spool);
+        RegistryMachine { registry: Registry::with_spool(spool.clone()), spool, ..self }
     }
 
     fn replace(&mut self, registry: Registry) {
@@ -53,7 +69,7 @@ impl RegistryMachine {
     }
 
     fn publish(&self) {
-        self.published.store(Arc::new(self.registry.clone()));
+        self.published.store(Arc::new(self.registry.for_readers()));
     }
 }
 
@@ -143,7 +159,8 @@ impl Machine for RegistryMachine {
                 false => registry.apply(command, changed),
             };
         let (answers, changed) = apply_all(&mut self.registry, entries, &self.outcomes, &self.hashes, apply)?;
-        if !changed.is_empty() {
+        self.spool.check()?;
+        if !changed.is_empty() || self.registry.restore_progress() != self.published.load().restore_progress() {
             // Lock delays start before readers can see that the locks are free.
             self.lock_delays.start(changed.lost());
             self.publish();
@@ -162,13 +179,13 @@ impl Machine for RegistryMachine {
     }
 
     fn restore(&mut self, from: &mut dyn Read) -> Result<()> {
-        let restored = Registry::read_from(from).map_err(|error| Error::new(ErrorKind::InvalidData, error))?;
+        let restored = self.registry.read_sharing(from).map_err(|error| Error::new(ErrorKind::InvalidData, error))?;
         self.replace(restored);
         Ok(())
     }
 
     fn clear(&mut self) -> Result<()> {
-        self.replace(Registry::default());
+        self.replace(Registry::with_spool(self.spool.clone()));
         Ok(())
     }
 }

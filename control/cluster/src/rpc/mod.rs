@@ -36,6 +36,7 @@ mod multiplexed;
 mod pooled;
 mod refusals;
 mod serve;
+mod streamed;
 mod tls;
 mod wire;
 
