@@ -8,5 +8,8 @@ use std::process::ExitCode;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
+    if let Some(failed) = callboard::check::open_files::launch() {
+        return failed;
+    }
     callboard_control::cli::run(std::env::args_os())
 }

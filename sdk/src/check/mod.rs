@@ -22,6 +22,9 @@ mod http;
 mod http2;
 #[doc(hidden)]
 pub mod limits;
+#[cfg(unix)]
+#[doc(hidden)]
+pub mod open_files;
 #[doc(hidden)]
 pub mod output;
 mod probe;

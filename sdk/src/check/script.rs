@@ -15,7 +15,7 @@ use callboard_proto::text::Text;
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::io::AsyncReadExt;
 use tokio::net::unix::pipe::Receiver;
-use tokio::process::{Child, Command};
+use tokio::process::Child;
 use tokio::time::timeout;
 
 use super::answer::Answer;
@@ -56,7 +56,7 @@ fn start(args: &[Text], hidden: &[&str]) -> io::Result<(Group, Receiver)> {
     // Register the pipe before the program starts, because afterwards an error would leave it running unobserved.
     let pipe = Receiver::from_owned_fd(OwnedFd::from(reader))?;
     let args: Vec<&str> = args.iter().map(|arg| &**arg).collect();
-    let mut command = Command::new(args[0]);
+    let mut command = super::open_files::command(args[0]);
     command.args(&args[1..]).stdin(Stdio::null()).stdout(writer.try_clone()?).stderr(writer).process_group(0);
     for name in hidden {
         command.env_remove(name);

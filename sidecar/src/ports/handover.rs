@@ -13,6 +13,7 @@ use std::os::unix::net::UnixStream as StdUnixStream;
 use std::process::Stdio;
 use std::time::Duration;
 
+use callboard::check::open_files;
 use rustix::net::sockopt::{Timeout, set_socket_timeout};
 use rustix::net::{
     AddressFamily, RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer, SendAncillaryMessage,
@@ -20,7 +21,7 @@ use rustix::net::{
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
-use tokio::process::{Child, Command};
+use tokio::process::Child;
 
 use super::socket::BoundSocket;
 
@@ -53,7 +54,7 @@ impl Successor {
         let mut arguments = std::env::args_os();
         // Use the path by which this process was started, so that an updated symbolic link selects the new version.
         let program = arguments.next().ok_or(io::ErrorKind::NotFound)?;
-        let mut command = Command::new(program);
+        let mut command = open_files::command(program);
         command.args(arguments).env(REPLACES, std::process::id().to_string()).stdin(Stdio::from(theirs));
         let child = command.spawn()?;
         // The command holds a copy of the other socket, which would hide the exit of the new process.

@@ -11,6 +11,7 @@ use std::path::PathBuf;
 use std::process::ExitStatus;
 use std::time::Duration;
 
+use callboard::check::open_files;
 use tokio::process::Command;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
@@ -231,7 +232,8 @@ async fn start(job: Job) -> Result<(ChildProcess, ProcessOutput, Option<Script>)
     let script = written.map_err(io::Error::other).flatten().map_err(ProgramError::Start)?;
     let mut tries = 1;
     loop {
-        let mut command = if names_its_own { Command::new(&script.path) } else { Command::new(child_process::shell()) };
+        let mut command =
+            if names_its_own { open_files::command(&script.path) } else { open_files::command(child_process::shell()) };
         if !names_its_own {
             command.arg(&script.path);
         }

@@ -9,6 +9,7 @@ use std::os::fd::OwnedFd;
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
+use callboard::check::open_files;
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process_group, test_kill_process_group, waitid};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -65,10 +66,10 @@ pub fn command(words: &[String], by_shell: bool) -> Result<Command, ProgramError
     let Some((program, arguments)) = words.split_first() else { return Err(ProgramError::Nothing) };
     let mut command;
     if by_shell {
-        command = Command::new(shell());
+        command = open_files::command(shell());
         command.arg("-c").arg(words.join(" "));
     } else {
-        command = Command::new(program);
+        command = open_files::command(program);
         command.args(arguments);
     }
     Ok(command)

@@ -7,8 +7,8 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::{ExitCode, ExitStatus};
 
 use anyhow::Context;
+use callboard::check::open_files;
 use rustix::process::{Pid, Signal, kill_process};
-use tokio::process::Command;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
@@ -22,7 +22,7 @@ impl Application {
     /// Starts the application.
     pub(crate) fn start(command: &[String]) -> anyhow::Result<Application> {
         let (program, arguments) = command.split_first().context("no command for the application")?;
-        let mut child = Command::new(program)
+        let mut child = open_files::command(program)
             .args(arguments)
             .kill_on_drop(true)
             .spawn()

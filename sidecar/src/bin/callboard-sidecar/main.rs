@@ -79,6 +79,9 @@ enum Command {
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
+    if let Some(failed) = callboard::check::open_files::launch() {
+        return failed;
+    }
     let arguments = Arguments::parse_from(with_two_dashes(std::env::args_os().collect()));
     let result = start_log().and_then(|()| match arguments.command {
         None => start(arguments.flags, &[]),
@@ -148,6 +151,7 @@ fn print(text: &str) -> anyhow::Result<()> {
 /// Runs the sidecar, and the application if there is a command for it.
 fn start(flags: Flags, command: &[String]) -> anyhow::Result<ExitCode> {
     let config = Config::load(flags.clone())?;
+    callboard::check::open_files::raise();
     // This runtime carries watches, the registration and the admin port; requests have threads of their own.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().context("starting the runtime")?;
     runtime.block_on(async {
