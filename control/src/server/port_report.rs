@@ -20,7 +20,11 @@ pub(super) fn log(
         true => format!("a certificate of tls.https.ca_file, and {token}"),
         false => token.to_owned(),
     };
-    let gossip = if config.cluster.encrypt.is_some() { "the gossip key (encrypt)" } else { "nothing" };
+    let gossip = match (&config.cluster.encrypt, config.cluster.encrypt_verify_incoming) {
+        (Some(_), true) => "the gossip key (encrypt)",
+        (Some(_), false) => "the gossip key for keyring operations only, because encrypt_verify_incoming is false",
+        (None, _) => "nothing",
+    };
     let lines = [
         ("between nodes", true, node_port(&config.tls.internal_rpc, &server_name(config))),
         ("gossip", true, gossip.to_owned()),

@@ -168,11 +168,21 @@ impl Keyring {
         self.dropped.load(Ordering::Relaxed)
     }
 
-    /// Encrypts a message; it stays plain when there is no key.
+    /// Encrypts a message; it stays plain when there is no key, or this node does not encrypt yet.
     pub(super) fn encrypt(&self, plain: &[u8]) -> Vec<u8> {
+        if self.send_plain { [&[PLAIN], plain].concat() } else { self.encrypt_secret(plain) }
+    }
+
+    /// Whether a message that [`Self::decrypt`] accepted shows that its sender has a key.
+    pub(super) fn is_encrypted(message: &[u8]) -> bool {
+        message.first() == Some(&ENCRYPTED)
+    }
+
+    /// Encrypts a message even while the cluster migrates to encryption; it stays plain only when there is no key.
+    pub(super) fn encrypt_secret(&self, plain: &[u8]) -> Vec<u8> {
         let keys = self.keys.read();
         let mut out = Vec::with_capacity(OVERHEAD + plain.len());
-        let Some(key) = keys.first().filter(|_| !self.send_plain) else {
+        let Some(key) = keys.first() else {
             out.push(PLAIN);
             out.extend_from_slice(plain);
             return out;

@@ -41,6 +41,10 @@ impl Gossip {
         report.add(&self.name, own);
         let others = members.iter().filter(|member| member.is_up() && !is_own(member));
         let requests = others.map(|member| async move {
+            if !self.keyring.is_encrypting() {
+                // The request would carry its key in clear text.
+                return (member, Err(KeyError::Empty.to_string()));
+            }
             let request = Request::Keys { operation, key: key.to_owned() };
             let result = match self.ask(member.info.gossip, &request).await {
                 Ok(Response::Keys(keys)) => Ok(keys),

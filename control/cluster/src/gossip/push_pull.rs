@@ -28,6 +28,9 @@ const EXCHANGE_MAX: Duration = Duration::from_secs(5);
 const NO_ANSWER: &str =
     "the other node closed the connection without a response; check that `encrypt` is the same on both";
 
+/// Only a holder of a key may list or change keys, even while other gossip is accepted without encryption.
+const NOT_ENCRYPTED: &str = "keyring operations must be encrypted with a gossip key";
+
 /// A node's view of the cluster.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct ClusterState {
@@ -88,11 +91,12 @@ pub(super) async fn send<S: AsyncRead + AsyncWrite + Unpin>(
 ) -> io::Result<Response> {
     let exchange = async {
         let mut stream = connecting.await?;
-        write(keyring, statements, &mut stream, request).await?;
-        read(keyring, statements, &mut stream).await.map_err(|error| match error.kind() {
+        write(keyring, statements, &mut stream, request, matches!(request, Request::Keys { .. })).await?;
+        let response = read(&mut stream).await.map_err(|error| match error.kind() {
             io::ErrorKind::UnexpectedEof => io::Error::new(error.kind(), NO_ANSWER),
             _ => error,
-        })
+        })?;
+        decode(keyring, statements, &response)
     };
     within_limit(exchange).await
 }
@@ -105,9 +109,14 @@ pub(super) async fn serve<F: Future<Output = Response>>(
     answer: impl FnOnce(Request) -> F,
 ) -> io::Result<()> {
     let exchange = async {
-        let request = read(keyring, statements, &mut stream).await?;
-        let response = answer(request).await;
-        write(keyring, statements, &mut stream, &response).await?;
+        let message = read(&mut stream).await?;
+        let response = match decode(keyring, statements, &message)? {
+            Request::Keys { .. } if keyring.is_encrypting() && !Keyring::is_encrypted(&message) => {
+                Response::Refused(NOT_ENCRYPTED.to_owned())
+            }
+            request => answer(request).await,
+        };
+        write(keyring, statements, &mut stream, &response, matches!(response, Response::Keys(_))).await?;
         stream.shutdown().await
     };
     within_limit(exchange).await
@@ -125,21 +134,18 @@ async fn write(
     statements: &Statements,
     stream: &mut (impl AsyncWrite + Unpin),
     message: &impl Serialize,
+    has_keys: bool,
 ) -> io::Result<()> {
     let mut plain = postcard::to_extend(message, vec![FORMAT]).map_err(io::Error::other)?;
     plain.extend(statements.encode());
-    let sealed = keyring.encrypt(&plain);
+    let sealed = if has_keys { keyring.encrypt_secret(&plain) } else { keyring.encrypt(&plain) };
     let length = u32::try_from(sealed.len()).ok().filter(|_| sealed.len() <= MESSAGE_MAX);
     let length = length.ok_or_else(|| io::Error::other(format!("the message exceeds {MESSAGE_MAX} bytes")))?;
     stream.write_all(&length.to_be_bytes()).await?;
     stream.write_all(&sealed).await
 }
 
-async fn read<T: DeserializeOwned>(
-    keyring: &Keyring,
-    statements: &Statements,
-    stream: &mut (impl AsyncRead + Unpin),
-) -> io::Result<T> {
+async fn read(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>> {
     let invalid = |text: &str| io::Error::new(io::ErrorKind::InvalidData, text.to_owned());
     let length = stream.read_u32().await? as usize;
     if length > MESSAGE_MAX {
@@ -151,7 +157,7 @@ async fn read<T: DeserializeOwned>(
     if sealed.len() < length {
         return Err(io::ErrorKind::UnexpectedEof.into());
     }
-    decode(keyring, statements, &sealed)
+    Ok(sealed)
 }
 
 /// Decrypts and decodes a message, and records the statements that follow it.
