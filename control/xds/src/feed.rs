@@ -5,12 +5,14 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, Once, Weak};
 
 use callboard_cluster::Cluster;
+use callboard_cluster::acl::Access;
 use callboard_node::catalog::grpc_rules::ignored_by_grpc;
 use callboard_node::catalog::service_entry;
 use callboard_node::connect::domain;
+use callboard_proto::acl::{Level, Resource as AclResource};
 use callboard_proto::api::discovery_chain::{Chain, ChainRequest, Target};
 use callboard_proto::api::health::ServiceEntry;
 use callboard_proto::config_entry::compile::Asked;
@@ -42,6 +44,15 @@ pub(crate) struct FeedKey {
     pub(crate) zone: String,
     /// Limits and ejection, as JSON.
     pub(crate) settings: String,
+    /// See [`rights`].
+    pub(crate) rights: Option<String>,
+}
+
+/// The fingerprint of a client's permissions; `None` if it may read every instance, so that all such clients share feeds.
+pub(crate) fn rights(access: &Access) -> Option<String> {
+    let reads_all = |resource| access.may_all_under(resource, "", Level::Read);
+    let is_limited = !reads_all(AclResource::Node) || !reads_all(AclResource::Service);
+    access.fingerprint().filter(|_| is_limited).map(str::to_owned)
 }
 
 /// The feeds that have readers.
@@ -67,6 +78,7 @@ impl Feeds {
             ignored: self.ignored.clone(),
             built: Mutex::default(),
             removals: Arc::default(),
+            denial_logged: Once::new(),
         });
         feeds.insert(key, Arc::downgrade(&feed));
         feed
@@ -80,6 +92,7 @@ pub(crate) struct Feed {
     ignored: Arc<IgnoredRules>,
     built: Mutex<Option<Arc<Built>>>,
     removals: Arc<Mutex<Removals>>,
+    denial_logged: Once,
 }
 
 impl Drop for Feed {
@@ -134,6 +147,8 @@ impl Built {
 pub(crate) struct Source<'a> {
     pub(crate) cluster: &'a Cluster,
     pub(crate) datacenter: &'a Text,
+    /// The permissions that the key of the feed stands for.
+    pub(crate) access: &'a Access,
 }
 
 impl Feed {
@@ -179,7 +194,7 @@ impl Feed {
         let mut backends = BTreeMap::new();
         let mut is_known = false;
         for target in chain.targets.values().filter(|target| target.datacenter == **source.datacenter) {
-            let (mut now, listed) = self.backends(registry, target, source.datacenter)?;
+            let (mut now, listed) = self.backends(registry, target, source)?;
             is_known |= !listed.is_empty();
             if let Some(old) = before.and_then(|before| before.backends.get(&target.id)) {
                 now.extend(self.kept(source.cluster, target, old, &now, &listed));
@@ -210,13 +225,14 @@ impl Feed {
         })
     }
 
-    /// The callable instances of a target, and the addresses of all registered ones.
+    /// The callable instances of a target that the client may read, and the addresses of all registered ones.
     fn backends(
         &self,
         registry: &Arc<Registry>,
         target: &Target,
-        datacenter: &Text,
+        source: &Source<'_>,
     ) -> Result<(Vec<Backend>, Addresses), String> {
+        let Source { datacenter, access, .. } = source;
         let name = ServiceName::parse(&target.service).map_err(|error| error.to_string())?;
         let filter = Filter::<ServiceEntry>::parse(&target.subset.filter).map_err(|error| error.to_string())?;
         let rows: Vec<(&Arc<Node>, &Arc<Instance>)> = match self.key.client {
@@ -229,6 +245,15 @@ impl Feed {
             let address = if instance.address.is_empty() { &node.address } else { &instance.address };
             let Ok(address) = address.parse::<IpAddr>() else { continue };
             listed.insert((address, instance.port));
+            let permitted = access.permit(AclResource::Service, &target.service, Level::Read);
+            if let Err(denial) =
+                permitted.and_then(|()| access.permit(AclResource::Node, node.name.as_str(), Level::Read))
+            {
+                self.denial_logged.call_once(|| {
+                    warn!(service = self.key.service, %denial, "an xDS client does not get all instances");
+                });
+                continue;
+            }
             let weight = weight(registry, node, instance, target.subset.only_passing);
             let is_meant =
                 target.subset.filter.is_empty() || filter.matches(&service_entry(registry, node, instance, datacenter));

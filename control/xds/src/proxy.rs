@@ -20,7 +20,7 @@ use tonic::Status;
 use crate::Xds;
 use crate::build::{Certificates, ClientKind, Inbound, Input, Resource, inbound, upstream_listener, with_tls};
 use crate::client::Client;
-use crate::feed::{Built, FeedKey, settings};
+use crate::feed::{Built, FeedKey, rights, settings};
 use crate::message::{Address, Pipe};
 use crate::services::read;
 use crate::view::{Kind, View, Wanted};
@@ -63,11 +63,12 @@ pub(crate) async fn view(xds: &Xds, client: &Client) -> Result<View, Status> {
             service: upstream.destination_name.clone(),
             client: ClientKind::Envoy,
             zone: client.zone.clone(),
+            rights: rights(&access),
             settings: serde_json::to_string(&settings).map_err(|error| Status::internal(error.to_string()))?,
         }));
     }
     let topics = [Topic::Services, Topic::Checks, Topic::Config(EntryKind::ServiceIntentions), Topic::CaRoots];
-    let (built, subscription) = read(xds, &feeds, topics.into_iter().chain(Topic::PERMISSIONS));
+    let (built, subscription) = read(xds, &access, &feeds, topics.into_iter().chain(Topic::PERMISSIONS));
     let mut wanted = Wanted::default();
     let id = |name: &str| service_uri(registry.trust_domain(), &xds.identity.datacenter, name);
     for (upstream, built) in upstreams.iter().zip(&built) {

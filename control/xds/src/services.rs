@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use callboard_cluster::acl::Access;
 use callboard_cluster::watch::Subscription;
 use callboard_proto::ServiceName;
 use callboard_proto::acl::{Level, Resource as AclResource};
@@ -12,7 +13,7 @@ use tonic::{Code, Status};
 use crate::Xds;
 use crate::build::api_listener;
 use crate::client::Client;
-use crate::feed::{Built, Feed, FeedKey, Source, settings};
+use crate::feed::{Built, Feed, FeedKey, Source, rights, settings};
 use crate::message::{ResourceError, ResourceName, RpcStatus};
 use crate::view::{Kind, Names, View, Wanted};
 
@@ -66,10 +67,11 @@ pub(crate) fn view(xds: &Xds, client: &Client, names: &dyn Names) -> Result<View
             service: (*service).to_owned(),
             client: client.kind,
             zone: client.zone.clone(),
+            rights: rights(&access),
             settings: serde_json::to_string(&settings).map_err(|error| Status::internal(error.to_string()))?,
         }));
     }
-    let (built, subscription) = read(xds, &feeds, Topic::PERMISSIONS);
+    let (built, subscription) = read(xds, &access, &feeds, Topic::PERMISSIONS);
     let mut wanted = Wanted::default();
     for (built, (service, listeners)) in built.iter().zip(&services) {
         let Some(built) = built else { continue };
@@ -92,10 +94,11 @@ pub(crate) fn view(xds: &Xds, client: &Client, names: &dyn Names) -> Result<View
 /// Reads feeds, and subscribes to what can change them. A feed whose rules cannot be sent has `None` in its place.
 pub(crate) fn read(
     xds: &Xds,
+    access: &Access,
     feeds: &[Arc<Feed>],
     more: impl IntoIterator<Item = Topic>,
 ) -> (Vec<Option<Arc<Built>>>, Subscription) {
-    let source = Source { cluster: &xds.cluster, datacenter: &xds.identity.datacenter };
+    let source = Source { cluster: &xds.cluster, datacenter: &xds.identity.datacenter, access };
     let read = || feeds.iter().map(|feed| feed.read(&source)).collect::<Vec<_>>();
     let topics_of =
         |built: &[Option<Arc<Built>>]| built.iter().flatten().flat_map(|built| built.topics()).collect::<Vec<_>>();
