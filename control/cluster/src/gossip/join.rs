@@ -17,7 +17,11 @@ impl Gossip {
     /// See [`JoinError`].
     pub async fn join(&self, address: &str) -> Result<(), JoinError> {
         let mut last = None;
-        for address in resolve(address, self.port).await? {
+        // A name for all servers includes this node, which would always respond.
+        let own = self.cluster_state().await?.sender.gossip;
+        let mut resolved = resolve(address, self.port).await?;
+        resolved.sort_by_key(|address| *address == own);
+        for address in resolved {
             match self.exchange_members(address).await {
                 Ok(()) => return Ok(()),
                 Err(error) => last = Some(error),

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use callboard_consensus::Peer;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, error, warn};
 
@@ -16,6 +17,8 @@ use crate::rpc::{Lane, decode, encode};
 const RESPONSE_MAX: Duration = Duration::from_secs(2);
 /// The time between two attempts to rejoin known members.
 const REJOIN_INTERVAL: Duration = Duration::from_secs(3);
+/// The pause after the first failed attempts to join.
+const RETRY_FIRST: Duration = Duration::from_millis(500);
 
 /// How many known members are tried at a time.
 const MEMBERS_PER_ROUND: usize = 3;
@@ -72,6 +75,9 @@ async fn stop_consensus(cluster: &Cluster, reason: &JoinError) {
 
 /// Joins a cluster at one of several addresses, and retries until it succeeds. Returns false after `attempts_max` failed
 /// attempts.
+///
+/// Names and members often appear a moment after the start, so the pause grows with the time spent, up to `interval`.
+/// Only one attempt per `interval` counts, so that the early ones do not make the node give up sooner.
 pub async fn retry_join(
     cluster: Cluster,
     addresses: Vec<String>,
@@ -79,25 +85,34 @@ pub async fn retry_join(
     attempts_max: Option<u64>,
     stop: CancellationToken,
 ) -> bool {
-    let mut attempts = 0;
+    let begun = Instant::now();
+    let (mut attempts, mut counted) = (0, None::<Instant>);
     loop {
-        match join_any(&cluster, &addresses).await {
+        let joined = join_any(&cluster, &addresses).await;
+        let pause = (begun.elapsed() / 4).max(RETRY_FIRST).min(interval);
+        match joined {
+            Ok(()) if cluster.members().iter().count() == 1 && cluster.leader_address().is_empty() => {
+                debug!(retry_in = ?pause, "only this node itself responded to a join");
+            }
             Ok(()) => return true,
             Err(error @ JoinError::Duplicate { .. }) => {
                 stop_consensus(&cluster, &error).await;
                 return true;
             }
-            Err(error) => {
-                warn!(error = &error as &dyn std::error::Error, retry_in = ?interval, "joining the cluster failed");
+            Err(error) if counted.is_some_and(|at| at.elapsed() < interval) => {
+                debug!(error = &error as &dyn std::error::Error, retry_in = ?pause, "joining the cluster failed again");
             }
-        }
-        attempts += 1;
-        if attempts_max.is_some_and(|max| attempts >= max) {
-            return false;
+            Err(error) => {
+                warn!(error = &error as &dyn std::error::Error, retry_in = ?pause, "joining the cluster failed");
+                (attempts, counted) = (attempts + 1, Some(Instant::now()));
+                if attempts_max.is_some_and(|max| attempts >= max) {
+                    return false;
+                }
+            }
         }
         tokio::select! {
             () = stop.cancelled() => return true,
-            () = tokio::time::sleep(interval) => {}
+            () = tokio::time::sleep(pause) => {}
         }
     }
 }
