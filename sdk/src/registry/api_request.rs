@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use callboard_proto::api::meta::KNOWN_LEADER;
 use http::{HeaderMap, Method, StatusCode};
 
 use crate::error::{Cause, Error};
@@ -84,6 +85,16 @@ impl ApiRequest<'_> {
     /// Describes the request for an error.
     pub(super) fn doing(&self) -> String {
         format!("{} {}", self.method, path(self.target))
+    }
+
+    /// Returns whether a response says that its server has no leader. Consul also says so in errors, and on routes that
+    /// an agent serves itself, where it means nothing.
+    pub(super) fn finds_no_leader(&self, status: StatusCode, headers: &HeaderMap) -> bool {
+        let is_under = |prefix| self.target.starts_with(prefix);
+        headers.get(KNOWN_LEADER).is_some_and(|known| known == "false")
+            && (status.is_success() || status == StatusCode::NOT_FOUND && is_under("/v1/kv/"))
+            && !is_under("/v1/agent/")
+            && !is_under("/v1/event/")
     }
 
     /// Returns the failure of a request that got no response. `unsent`: no byte of it was sent.

@@ -1,5 +1,7 @@
 //! An endless response of lines, on a shared connection.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use http::HeaderMap;
 use http_body_util::{BodyExt, Full};
@@ -7,6 +9,7 @@ use hyper::body::Incoming;
 
 use super::api_request::ApiResponse;
 use super::http2_detection::StreamSlot;
+use super::servers::Server;
 use crate::error::Error;
 use crate::net::PooledConnection;
 
@@ -22,7 +25,7 @@ pub(crate) enum Followed {
 pub(crate) struct LineStream {
     pub(super) body: Incoming,
     pub(super) headers: HeaderMap,
-    pub(super) server: String,
+    pub(super) server: Arc<Server>,
     pub(super) doing: String,
     /// The bytes that were received but not yet returned, and how many of them form whole lines.
     pub(super) arrived: Vec<u8>,
@@ -66,7 +69,7 @@ impl LineStream {
                 }
                 None => return Ok(None),
                 Some(Err(source)) => {
-                    let (doing, server) = (self.doing.clone(), self.server.clone());
+                    let (doing, server) = (self.doing.clone(), self.server.to_string());
                     return Err(Error::Unreachable { doing, server, source: source.into() });
                 }
             }

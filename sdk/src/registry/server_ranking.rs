@@ -145,6 +145,14 @@ impl ServerRanking {
         self.prefer(now);
     }
 
+    /// Records that a server responded without a leader. It is tried last; while no server has a leader, they take turns.
+    pub(super) fn leaderless(&mut self, position: usize, now: Instant) {
+        let Some(known) = self.servers.get_mut(position) else { return };
+        // Its latency is forgotten, so that being fast does not make it the preferred server again.
+        (known.seconds, known.away_until, known.measured) = (None, Some(now + AWAY_MAX), Some(now));
+        self.prefer(now);
+    }
+
     fn prefer(&mut self, now: Instant) {
         let seconds = |known: &ServerRecord| known.seconds.unwrap_or(f64::MAX);
         let recovered = self.servers.iter().enumerate().filter(|(_, known)| !known.is_away(now));

@@ -142,6 +142,14 @@ impl Servers {
         self.state.lock().failed = true;
     }
 
+    /// Records that a server has no leader. Returns whether there is another one.
+    pub(super) fn leaderless(&self, server: &Server) -> bool {
+        self.record(server, ServerRanking::leaderless);
+        let mut state = self.state.lock();
+        state.failed = true;
+        state.servers.iter().any(|other| other.id != server.id)
+    }
+
     /// Returns how long to wait before a second server is tried.
     pub(super) fn hedge_after(&self) -> Duration {
         self.state.lock().ranking.hedge_after()

@@ -26,6 +26,9 @@ use crate::net::{self, Address, Dialer, Ping, Pool, PoolSettings, Protocol, Reso
 /// The keep-alive pings by which blocking queries notice a server that has stopped responding.
 const PING: Ping = Ping { interval: Duration::from_millis(2500), timeout: Duration::from_secs(2) };
 
+/// How long each further server may take for a read to which one without a leader has responded.
+const BETTER_RESPONSE_MAX: Duration = Duration::from_millis(500);
+
 /// Settings of a [`Transport`].
 #[derive(Debug, Clone)]
 pub struct TransportSettings {
@@ -107,7 +110,7 @@ impl Transport {
 
     /// Sends a request to the fastest server, and to the others while it fails. `target` is a path with its query. A
     /// read that does not block may be sent to a second server when the first is slow. Returns the first complete
-    /// response that is not a 5xx, otherwise the last one.
+    /// response that is not a 5xx, otherwise the last one. Such a read prefers the response of a server with a leader.
     ///
     /// # Errors
     /// [`Error::Unreachable`] and [`Error::Timeout`] for the last server tried, [`Error::Answer`] when the response is
@@ -150,12 +153,12 @@ impl Transport {
         let opened = self.credentials.begin(&self.shared, (server.id, slot.connection()), &server, request, false);
         let error = match tokio::time::timeout(timeout, opened).await {
             Ok(Ok((connection, response))) if is_change_stream(response.headers()) => {
-                self.servers.record(&server, |ranking, position, now| ranking.recovered(position, now));
+                self.responded(&server, request.finds_no_leader(response.status(), response.headers()));
                 let (head, body) = response.into_parts();
                 return Some(Followed::Lines(LineStream {
                     body,
                     headers: head.headers,
-                    server: server.to_string(),
+                    server: Arc::clone(&server),
                     doing: request.doing(),
                     arrived: Vec::new(),
                     whole: 0,
@@ -164,7 +167,10 @@ impl Transport {
                 }));
             }
             Ok(Ok((connection, response))) => match round_trip::whole(connection, response, &server, request).await {
-                Ok(response) if !response.status.is_server_error() => return Some(Followed::Whole(response)),
+                Ok(response) if !response.status.is_server_error() => {
+                    self.responded(&server, request.finds_no_leader(response.status, &response.headers));
+                    return Some(Followed::Whole(response));
+                }
                 Ok(response) => response.status.to_string(),
                 Err(failure) => chain(&failure.error),
             },
@@ -174,6 +180,20 @@ impl Transport {
         debug!(server = %server, error, "no change stream; sending a blocking query");
         self.failed(&server).await;
         None
+    }
+
+    /// Records that the server of a stream has no leader. Returns whether there is another one to follow.
+    pub(crate) fn leave(&self, stream: &LineStream) -> bool {
+        self.servers.leaderless(&stream.server)
+    }
+
+    /// Records a response whose duration says nothing about the server's latency.
+    fn responded(&self, server: &Server, is_leaderless: bool) {
+        if is_leaderless {
+            self.servers.leaderless(server);
+        } else {
+            self.servers.record(server, |ranking, position, now| ranking.recovered(position, now));
+        }
     }
 
     /// Waits until a blocking query may be sent. The turn is held until its response has arrived.
@@ -210,8 +230,11 @@ impl Transport {
         self.resolve(request.kind == RequestKind::BlockingQuery).await;
         let order = self.servers.order(request.kind == RequestKind::Read);
         let mut rest = &order[..];
-        let mut last = None;
+        let (mut last, mut leaderless) = (None, None);
         while let Some((first, others)) = rest.split_first() {
+            // With a response in hand, a server that hangs must not hold up the read.
+            let timeout = if leaderless.is_some() { request.timeout.min(BETTER_RESPONSE_MAX) } else { request.timeout };
+            let request = ApiRequest { timeout, ..request };
             let (tried, result) = match (request.kind, others.first()) {
                 // Boxed, because many of these futures exist at the same time, most of them waiting.
                 (RequestKind::Read, Some(second)) => Box::pin(self.send_hedged(first, second, request)).await,
@@ -221,13 +244,19 @@ impl Transport {
             let idempotent = request.idempotency == Idempotency::Safe;
             match result {
                 Ok(response) if response.status.is_server_error() && idempotent => last = Some(Ok(response)),
+                Ok(response)
+                    if request.kind == RequestKind::Read
+                        && request.finds_no_leader(response.status, &response.headers) =>
+                {
+                    leaderless.get_or_insert(response);
+                }
                 Ok(response) => return Ok(response),
                 Err(failure) if failure.unsent || idempotent => last = Some(Err(failure.error)),
                 Err(failure) => return Err(failure.error),
             }
         }
-        // There is at least one server, so `last` is set.
-        last.unwrap_or(Err(Error::Closed))
+        // There is at least one server, so one of them is set.
+        leaderless.map(Ok).or(last).unwrap_or(Err(Error::Closed))
     }
 
     /// Sends a read to one server, and to a second one when the first is slow and the hedging budget allows it. Returns
@@ -275,10 +304,11 @@ impl Transport {
         };
         match &result {
             Ok(response) if response.status.is_server_error() => self.servers.failed(server),
+            Ok(response) if request.finds_no_leader(response.status, &response.headers) => self.responded(server, true),
             Ok(_) if request.kind == RequestKind::Read => {
                 self.servers.record(server, |ranking, position, now| ranking.responded(position, begun.elapsed(), now));
             }
-            Ok(_) => self.servers.record(server, |ranking, position, now| ranking.recovered(position, now)),
+            Ok(_) => self.responded(server, false),
             Err(_) => self.servers.failed(server),
         }
         if result.is_err() && request.kind == RequestKind::BlockingQuery {

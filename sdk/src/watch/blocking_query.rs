@@ -16,6 +16,9 @@ use callboard_proto::api::query::Consistency;
 use crate::error::Error;
 use crate::retry::Backoff;
 
+/// The longest wait after an outdated response of a server without a leader.
+const LEADERLESS_PAUSE_MAX: Duration = Duration::from_secs(2);
+
 /// Settings of a [`BlockingQuery`].
 #[derive(Debug, Clone, Copy)]
 pub struct BlockingQuerySettings {
@@ -152,6 +155,12 @@ impl BlockingQuery {
                 Step::Retry(pause - pause.mul_f64(0.25 * f64::from(random) / f64::from(u32::MAX)))
             }
             Reply::Rows { meta, .. } if meta.index == Index::ZERO => self.fail(random),
+            // A lagging server without a leader cannot confirm anything, and another one may have a leader at any moment.
+            Reply::Rows { meta, .. } if self.ordered && meta.index < self.seen && !meta.known_leader => {
+                self.failures = self.failures.saturating_add(1);
+                self.look();
+                Step::Retry(self.settings.backoff.delay(self.failures, random).min(LEADERLESS_PAUSE_MAX))
+            }
             // A server without a leader may have lost its rows, or never had them.
             Reply::Rows { meta, empty: true, .. } if holding && !meta.known_leader => self.fail(random),
             Reply::Rows { meta, suspicious, .. }

@@ -50,7 +50,7 @@ pub(super) struct StreamedChange {
 
 /// An open stream.
 pub(super) struct ChangeStream {
-    lines: LineStream,
+    pub(super) lines: LineStream,
     meta: ReadMeta,
     /// All rows as JSON, if they are kept for the cache file.
     rows: Option<BTreeMap<Identity, Bytes>>,
@@ -79,6 +79,8 @@ impl ChangeStream {
                 self.meta.known_leader = known_leader;
                 self.meta.last_contact = Duration::from_millis(line.last_contact);
             }
+            // A server learns of changes only from a leader.
+            self.meta.known_leader |= !line.set.is_empty() || !line.gone.is_empty();
             change.add(&line);
             if let Some(rows) = &mut self.rows {
                 keep(rows, line, doing)?;

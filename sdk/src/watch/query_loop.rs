@@ -123,9 +123,9 @@ pub(super) fn read_options(query: &BlockingQuery) -> ReadOptions {
     ReadOptions { index: next.index, wait: next.wait, consistency: next.consistency, ..ReadOptions::default() }
 }
 
-/// The error of an empty response that must not replace the known value.
+/// The error of a response that must not replace the known value.
 pub(super) fn no_leader(doing: String) -> Error {
-    Error::Answer { doing, source: "empty response from a server without a leader".into() }
+    Error::Answer { doing, source: "outdated or empty response from a server without a leader".into() }
 }
 
 /// Decodes a complete response as JSON.

@@ -237,11 +237,13 @@ impl ServiceLoop {
                 let options = ReadOptions { index: None, wait: None, ..read_options(query) };
                 return self.rows(self.registry.api().read_raw(&self.path(), &options).await?);
             }
-            self.changes = Some(changes);
+            if change.meta.known_leader || !self.registry.api().transport.leave(&changes.lines) {
+                self.changes = Some(changes);
+            }
             let gone = (!change.is_whole).then_some(change.gone);
             return Ok(Rows { meta: change.meta, endpoints: change.put, gone, body: change.body });
         }
-        // Open a stream: at the start, and after the server has ended one.
+        // Open a stream: at the start, and after the server has ended one or lost its leader.
         match self.registry.api().follow(&self.path(), &read_options(query)).await? {
             Followed::Whole(response) => self.rows(response),
             Followed::Lines(lines) => {
