@@ -3,18 +3,20 @@
 //! A read is a [`BlockingQuery`]. Without an index it returns at once; with one, as soon as its own index has passed
 //! it, the wait time is over or the node stops. A query for a single missing object returns once when its table has
 //! changed, and then waits until the object exists: changes of other objects do not wake it. Permissions are checked in
-//! the state that the response comes from, again after every wake-up.
+//! the state that the response comes from, again after every wake-up. A server that is cut off ends the wait early and
+//! reports that it has no leader.
 
 use std::fmt::Write as _;
 
 use bytes::Bytes;
 use callboard_cluster::View;
 use callboard_proto::Index;
-use callboard_proto::api::query::ReadOptions;
+use callboard_proto::api::query::{Consistency, ReadOptions};
 use http::StatusCode;
 use tokio::time::Instant;
 
 use crate::change_stream;
+use crate::limits::CUT_OFF_WAIT_MAX;
 use crate::question::{Answer, BlockingQuery};
 use crate::read_headers::{stamp, stamp_cache};
 use crate::reply::{self, Failure, Response};
@@ -61,7 +63,8 @@ async fn after_index(
     // A caller without permission must not wait.
     question.permit(&call.access_in(&view.registry)?)?;
     let mut past = seen;
-    let deadline = Instant::now() + api.limits.load().wait(options.wait, fastrand::u64(..));
+    let wait = api.limits.load().wait(options.wait, fastrand::u64(..));
+    let deadline = Instant::now() + if api.cluster.is_cut_off() { wait.min(CUT_OFF_WAIT_MAX) } else { wait };
     // After a restore, the caller's index has no meaning.
     let restore_generation = view.registry.restore_generation();
     while view.registry.restore_generation() == restore_generation && question.index(&view.registry).on_wire() <= past {
@@ -70,7 +73,7 @@ async fn after_index(
         drop(view);
         let _waits = api.telemetry.waiter();
         let woken = loop {
-            if !api.wait(deadline, subscription.changed()).await {
+            if !api.wait(deadline, subscription.changed()).await || api.cluster.is_cut_off() {
                 break false;
             }
             let registry = api.cluster.registry();
@@ -80,7 +83,9 @@ async fn after_index(
                 break true;
             }
         };
-        view = api.cluster.query_within(options.consistency, options.max_stale).await?;
+        // The state met the consistency when the request began, so it is a valid response without a leader, too.
+        let consistency = if api.cluster.is_cut_off() { Consistency::Stale } else { options.consistency };
+        view = api.cluster.query_within(consistency, options.max_stale).await?;
         if !woken {
             break;
         }

@@ -12,6 +12,10 @@ use parking_lot::Mutex;
 
 use crate::browser_guard::HostNames;
 
+/// The longest wait of a blocking query, and the longest silence of a change stream, at a server that is cut off. Each
+/// response lets the client try another server.
+pub(crate) const CUT_OFF_WAIT_MAX: Duration = Duration::from_millis(1500);
+
 /// What happens to requests beyond the rate limits.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum RateMode {

@@ -46,7 +46,7 @@ struct Bootstrap {
     /// Zone of the application; it prefers instances there
     #[arg(long)]
     zone: Option<String>,
-    /// Token for the application, with service:read on the services that it calls
+    /// Token for the application, with service:read on the services that it calls and node:read on their nodes
     #[arg(long, value_name = "TOKEN")]
     client_token: Option<Secret>,
     /// ID of the application in the agent's log [default: the service, or `app`]

@@ -29,6 +29,9 @@ impl Cluster {
     pub async fn connect_to_server(&self) -> Result<(SocketAddr, Connection), Error> {
         let mut servers = self.servers_up();
         fastrand::shuffle(&mut servers);
+        // The agent notices when its own server hangs or is cut off, and knows less about the others.
+        let own = self.server();
+        servers.sort_by_key(|server| Some(*server) != own);
         for server in servers {
             match self.forwarder.client.stream(server, Lane::General, Instant::now() + CONNECT_MAX).await {
                 Ok(stream) => return Ok((server, stream)),

@@ -52,6 +52,8 @@ pub(crate) struct Shared {
     pub(crate) leaving: AtomicBool,
     /// Why this node had to stop its part in the cluster, if it had to.
     pub(crate) stop_reason: OnceLock<String>,
+    /// Whether this node has had no leader for longer than an election takes.
+    pub(crate) cut_off: watch::Sender<bool>,
     pub(crate) health_history: HealthHistory,
     pub(crate) events: Mutex<Option<mpsc::Receiver<TimedBroadcast>>>,
     pub(crate) commit_timings: Timings,

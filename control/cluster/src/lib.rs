@@ -11,7 +11,9 @@ pub mod acl;
 mod agent_forwarding;
 mod batch;
 pub mod client_connections;
+mod cut_off;
 mod decision_expiry;
+pub mod descriptors;
 mod error;
 #[cfg(feature = "testing")]
 pub mod fuzz;

@@ -111,6 +111,7 @@ impl Cluster {
             bootstrap_promise: BootstrapPromise::default(),
             leaving: AtomicBool::new(false),
             stop_reason: OnceLock::new(),
+            cut_off: tokio::sync::watch::Sender::new(false),
             health_history: HealthHistory::default(),
             events: Mutex::new(Some(events)),
             commit_timings: Timings::default(),
@@ -121,6 +122,7 @@ impl Cluster {
             Cluster { forwarder, read_barriers, registry, hub, proposals, status, lock_delays, gossip, shared };
         tokio::spawn(cluster_id::run(cluster.clone(), id_file, stop.clone()));
         if !cluster.observes() {
+            tokio::spawn(crate::cut_off::run(cluster.clone(), stop.clone()));
             tokio::spawn(outdated::run(cluster.clone(), stop.clone()));
             tokio::spawn(hanging_log::run(cluster.clone(), stop.clone()));
         }

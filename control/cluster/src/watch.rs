@@ -98,7 +98,7 @@ impl Hub {
         self.shared.wake(due);
     }
 
-    /// Wakes all readers: the whole state was replaced.
+    /// Wakes all readers: the whole state was replaced, or this node is cut off.
     pub fn abandon(&self) {
         self.shared.any.notify_one();
         let all = {

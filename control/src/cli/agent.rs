@@ -59,6 +59,9 @@ pub(super) fn run(flags: &AgentFlags) -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
+    if let Some(limit) = callboard::check::open_files::raise() {
+        callboard_cluster::descriptors::set_limit(limit);
+    }
     let process = Process { flags: flags.clone(), monitor, log_level };
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
         Ok(runtime) => runtime,

@@ -125,7 +125,7 @@ keys! {
         pub(super) start_join: Vec<String>,
         /// Addresses or DNS names of members to join, tried until one responds.
         pub(super) retry_join: Vec<String>,
-        /// The pause between two attempts to join. Default: `"30s"`.
+        /// The longest pause between two attempts to join. Default: `"30s"`.
         pub(super) retry_interval: Option<GoDuration>,
         /// The number of attempts after which the node stops; 0 is unlimited. Default: `0`.
         pub(super) retry_max: Option<u64>,

@@ -130,7 +130,7 @@ pub struct AgentFlags {
     /// Address of a node to join, retried until it responds; may be repeated
     #[arg(long = "retry-join", value_name = "ADDRESS")]
     pub retry_join: Vec<String>,
-    /// Pause between two attempts of -retry-join, for example 10s [default: 30s]
+    /// Longest pause between two attempts of -retry-join, for example 10s [default: 30s]
     #[arg(long = "retry-interval", value_name = "DURATION")]
     pub retry_interval: Option<String>,
     /// Attempts of -retry-join before the node stops; 0 retries for ever

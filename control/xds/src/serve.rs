@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use callboard_cluster::StreamHandler;
+use callboard_cluster::descriptors::{Descriptor, Purpose};
 use callboard_cluster::tls::Tls;
 use http::{Request, Response};
 use hyper::body::Incoming;
@@ -42,6 +43,8 @@ const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
 /// The idle time before a keep-alive ping, and the timeout of that ping.
 const PING_INTERVAL: Duration = Duration::from_secs(30);
 const PING_TIMEOUT: Duration = Duration::from_secs(20);
+/// How long the streams of a server that is cut off get to send their status before the connection closes.
+const LAST_STATUS: Duration = Duration::from_millis(100);
 /// The flow control window, in bytes. Requests are short.
 const WINDOW: u32 = 64 * 1024;
 /// The maximum number of bytes of responses that wait for a slow client.
@@ -97,6 +100,11 @@ async fn accept(
                 continue;
             }
         };
+        // A client tries its next address only if the connection fails; after a failed stream it would stay.
+        if xds.cluster.is_cut_off() {
+            continue;
+        }
+        let Ok(descriptor) = Descriptor::take(Purpose::Client) else { continue };
         if let Err(error) = stream.set_nodelay(true) {
             debug!(error = &error as &dyn std::error::Error, "setting TCP_NODELAY failed");
         }
@@ -111,7 +119,7 @@ async fn accept(
                 () = connection(xds, stream, from, acceptor) => {}
                 () = stop.cancelled() => {}
             }
-            drop(permit);
+            drop((permit, descriptor));
         });
     }
 }
@@ -127,7 +135,7 @@ async fn connection(xds: Arc<Xds>, stream: TcpStream, from: SocketAddr, acceptor
 
 async fn requests<S: AsyncRead + AsyncWrite + Send + Unpin + 'static>(xds: Arc<Xds>, stream: S, from: SocketAddr) {
     let begun = CancellationToken::new();
-    let begins = begun.clone();
+    let (begins, cluster) = (begun.clone(), xds.cluster.clone());
     let service = service_fn(move |request| {
         begins.cancel();
         let xds = xds.clone();
@@ -153,7 +161,12 @@ async fn requests<S: AsyncRead + AsyncWrite + Send + Unpin + 'static>(xds: Arc<X
             std::future::pending::<()>().await;
         }
     };
+    let is_cut_off = async {
+        cluster.until_cut_off().await;
+        tokio::time::sleep(LAST_STATUS).await;
+    };
     tokio::select! {
+        () = is_cut_off => debug!(%from, "closed a gRPC connection because this node has no leader"),
         served = serving => if let Err(error) = served {
             debug!(error = &error as &dyn std::error::Error, %from, "gRPC connection closed with an error");
         },

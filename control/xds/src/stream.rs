@@ -93,7 +93,7 @@ struct Retiring {
     until: Option<Instant>,
 }
 
-/// Starts a stream.
+/// Starts a stream. It ends when this node is cut off; the client keeps its resources and tries another server.
 pub(crate) fn open(
     xds: Arc<Xds>,
     headers: tonic::metadata::MetadataMap,
@@ -114,7 +114,13 @@ pub(crate) fn open(
     };
     let responses = futures_util::stream::unfold(Some(stream), |stream| async move {
         let mut stream = stream?;
-        match stream.next().await {
+        let xds = stream.xds.clone();
+        let next = tokio::select! {
+            biased;
+            () = xds.cluster.until_cut_off() => Err(Status::unavailable(callboard_cluster::Error::NoLeader.to_string())),
+            next = stream.next() => next,
+        };
+        match next {
             Ok(response) => Some((Ok(response?), Some(stream))),
             Err(status) => Some((Err(status), None)),
         }

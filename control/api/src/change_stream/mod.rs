@@ -21,6 +21,7 @@ use tokio_util::sync::WaitForCancellationFutureOwned;
 pub(crate) use self::feed::ChangeFeeds;
 use self::feed::{Feed, Position};
 use crate::api::Api;
+use crate::limits::CUT_OFF_WAIT_MAX;
 use crate::question::StreamedQuery;
 use crate::read_headers::stamp;
 use crate::reply::{Failure, Response};
@@ -69,7 +70,7 @@ pub(crate) async fn open(call: &Call<'_>, options: &ReadOptions, question: Strea
         feed: None,
         sent: now,
         end: now + LIFE.mul_f64(1.0 + fastrand::f64() / 2.0),
-        timer: Box::pin(tokio::time::sleep_until(now + SILENCE_MAX)),
+        timer: Box::pin(tokio::time::sleep_until(now + silence_max(&api))),
         stopped: Box::pin(api.stop.child_token().cancelled_owned()),
         _waits: api.telemetry.waiter(),
         api,
@@ -83,6 +84,11 @@ pub(crate) async fn open(call: &Call<'_>, options: &ReadOptions, question: Strea
     });
     *response.body_mut() = ResponseBody::Stream(LineStream(Box::pin(lines)));
     Ok(response)
+}
+
+/// The longest time without a line at present.
+fn silence_max(api: &Api) -> Duration {
+    if api.cluster.is_cut_off() { CUT_OFF_WAIT_MAX } else { SILENCE_MAX }
 }
 
 /// The parameters that do not change the response are left out, so that more streams share a feed.
@@ -153,7 +159,7 @@ impl Lines {
                 () = &mut self.timer => {}
                 () = self.subscription.changed() => break,
             }
-            let (now, silence_ends) = (Instant::now(), self.sent + SILENCE_MAX);
+            let (now, silence_ends) = (Instant::now(), self.sent + silence_max(&self.api));
             if now >= self.end {
                 return None;
             }
@@ -161,6 +167,10 @@ impl Lines {
                 return Some(Wake::Silence);
             }
             self.timer.as_mut().reset(silence_ends.min(self.end));
+        }
+        if self.api.cluster.is_cut_off() {
+            // The timer may be set for the longer silence.
+            self.timer.as_mut().reset(self.sent + CUT_OFF_WAIT_MAX);
         }
         if self.sent.elapsed() < GATHER {
             tokio::time::sleep_until(self.sent + GATHER).await;

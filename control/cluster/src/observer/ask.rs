@@ -14,7 +14,7 @@ use crate::acl::Secret;
 use crate::error::Error;
 use crate::gossip::Member;
 use crate::handle::Cluster;
-use crate::rpc::{LOG_INDEX, RpcError, encode};
+use crate::rpc::{LOG_INDEX, TOKEN, encode};
 
 /// How long a server may take to look up a name.
 const LOOKUP_MAX: Duration = Duration::from_secs(2);
@@ -74,41 +74,55 @@ impl Cluster {
     /// [`Error::NoLeader`] if the server cannot be reached or is not ready. The next attempt asks another one.
     pub async fn ask_server_over_http(
         &self,
-        mut request: Request<Bytes>,
+        request: Request<Bytes>,
         timeout: Duration,
     ) -> Result<Response<Bytes>, Error> {
-        let server = self.server().ok_or(Error::NoLeader)?;
-        let shown = self.forwarder.shown.load(Ordering::Relaxed);
-        request.headers_mut().insert(LOG_INDEX, HeaderValue::from(shown));
-        match self.forwarder.client.ask_over_http(server, request, timeout).await {
-            Ok(mut response) => {
-                // Without the index, the server was not ready to respond.
-                let index = response.headers_mut().remove(LOG_INDEX).ok_or(Error::NoLeader)?;
-                let index = index.to_str().ok().and_then(|index| index.parse().ok()).unwrap_or(0);
-                self.forwarder.shown.fetch_max(index, Ordering::Relaxed);
-                Ok(response)
-            }
-            Err(error) => Err(self.left(server, &error)),
+        let (server, mut response) = self.ask_in_order(request, timeout).await?;
+        if response.headers_mut().remove(LOG_INDEX).is_none() {
+            return Err(self.left(server, "it is not ready, or lags"));
         }
+        Ok(response)
     }
 
-    /// Has a server look up a DNS name, with the permissions of a token.
+    /// Has a server look up a DNS name, with the permissions of a token. The response is not older than earlier ones.
     ///
     /// # Errors
     /// [`Error::NoLeader`] if the server cannot be reached. The next attempt asks another one.
     pub async fn look_up(&self, token: &Secret, question: &[u8]) -> Result<Bytes, Error> {
-        let server = self.server().ok_or(Error::NoLeader)?;
-        let client = &self.forwarder.client;
-        let answer = client.ask(server, "/internal/lookup", Some(token), encode(&question), LOOKUP_MAX).await;
-        answer.map_err(|error| self.left(server, &error))
+        let request = Request::post("/internal/lookup").header(TOKEN, token.reveal().as_bytes());
+        let request =
+            request.body(encode(&question).into()).map_err(|error| Error::Forwarded(error.to_string().into()))?;
+        let (server, response) = self.ask_in_order(request, LOOKUP_MAX).await?;
+        if !response.status().is_success() {
+            return Err(self.left(server, &String::from_utf8_lossy(response.body())));
+        }
+        Ok(response.into_body())
     }
 
-    fn server(&self) -> Option<SocketAddr> {
+    /// Sends a request with the log index that this agent has shown, and records that of the response. A server that is
+    /// behind refuses the request.
+    async fn ask_in_order(
+        &self,
+        mut request: Request<Bytes>,
+        timeout: Duration,
+    ) -> Result<(SocketAddr, Response<Bytes>), Error> {
+        let (server, shown) = (self.server().ok_or(Error::NoLeader)?, &self.forwarder.shown);
+        request.headers_mut().insert(LOG_INDEX, HeaderValue::from(shown.load(Ordering::Relaxed)));
+        let response = self.forwarder.client.ask_over_http(server, request, timeout).await;
+        let response = response.map_err(|error| self.left(server, &error.to_string()))?;
+        if let Some(index) = response.headers().get(LOG_INDEX).and_then(|index| index.to_str().ok()?.parse().ok()) {
+            shown.fetch_max(index, Ordering::Relaxed);
+        }
+        Ok((server, response))
+    }
+
+    /// The server that this agent asks at present.
+    pub(crate) fn server(&self) -> Option<SocketAddr> {
         self.forwarder.feed.as_ref()?.servers.choose(&self.servers_up(), Instant::now())
     }
 
-    fn left(&self, server: SocketAddr, error: &RpcError) -> Error {
-        debug!(%server, error = error as &dyn std::error::Error, "a server did not respond; asking another one");
+    fn left(&self, server: SocketAddr, reason: &str) -> Error {
+        debug!(%server, reason, "a server did not respond; asking another one");
         if let Some(feed) = &self.forwarder.feed {
             feed.servers.failed(server, Instant::now());
         }

@@ -1,5 +1,6 @@
 //! Keeps a client agent's excerpt of the registry current, and tells the other parts of the node which server leads.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -15,6 +16,7 @@ use super::message::{ExcerptRequest, ExcerptResponse, Seen};
 use super::state::{Feed, Latest, TOKENS_MAX};
 use super::stored::Stored;
 use crate::acl::Secret;
+use crate::cut_off::CUT_OFF_AFTER;
 use crate::handle::Cluster;
 use crate::rpc::{RequestError, decode, encode};
 
@@ -24,11 +26,20 @@ const WAIT: Duration = Duration::from_millis(1500);
 const ANSWER_MAX: Duration = Duration::from_millis(1500);
 /// The pause after all servers failed.
 const RETRY: Duration = Duration::from_millis(100);
+/// The pause between two servers while several are cut off.
+const SEARCH_PAUSE: Duration = Duration::from_millis(500);
 /// How long all servers must be unreachable before the agent follows servers of another cluster, which may replace
 /// servers whose data is lost.
 const LEAVE_AFTER: Duration = Duration::from_secs(3);
 /// The longest silence of the leader with which a server still counts as being in contact.
 const SILENCE_MAX: Duration = Duration::from_millis(2500);
+
+/// Whether a server that responded is of use.
+enum Standing {
+    /// It has a leader, or an election has just begun.
+    InContact,
+    CutOff,
+}
 
 /// Runs until stopped.
 pub(crate) async fn run(cluster: Cluster, feed: Arc<Feed>, stop: CancellationToken) {
@@ -41,11 +52,12 @@ pub(crate) async fn run(cluster: Cluster, feed: Arc<Feed>, stop: CancellationTok
 }
 
 impl Feed {
-    /// Waits for changes at a server, and moves to another server when it fails.
+    /// Waits for changes at a server, and moves to another server when it fails or is cut off.
     async fn follow(&self, cluster: &Cluster) {
         let (mut failures, mut connected) = (0, None);
         // The last contact, and whether the agent has left its cluster since.
         let (mut contact, mut left) = (Instant::now(), false);
+        let mut cut_off = BTreeSet::new();
         loop {
             let up = cluster.servers_up();
             let server = self.servers.choose(&up, Instant::now());
@@ -54,8 +66,21 @@ impl Feed {
                 None => Err("no server is known".to_owned()),
             };
             match (asked, server) {
-                (Ok(()), _) => {
+                (Ok(Standing::CutOff), Some(server)) => {
                     (failures, contact, left) = (0, Instant::now(), false);
+                    debug!(%server, "a server has no leader; asking another one");
+                    self.servers.failed(server, Instant::now());
+                    if !cut_off.is_empty() {
+                        tokio::time::sleep(SEARCH_PAUSE).await;
+                    }
+                    cut_off.insert(server);
+                }
+                (Ok(_), _) => {
+                    (failures, contact, left) = (0, Instant::now(), false);
+                    // Requests that still wait at those servers start again at this one.
+                    for other in std::mem::take(&mut cut_off).into_iter().filter(|other| Some(*other) != server) {
+                        cluster.forwarder.client.disconnect(other);
+                    }
                     if connected != server {
                         info!(server = server.map(tracing::field::display), "asking a server for this client agent");
                         connected = server;
@@ -107,7 +132,7 @@ impl Feed {
 
     async fn ask_leader(&self, cluster: &Cluster, log_index: u64) -> Result<(), String> {
         let leader = cluster.forwarder.remote_leader().ok_or("no leader is known")?;
-        self.ask(cluster, leader.address, Duration::ZERO, log_index).await
+        self.ask(cluster, leader.address, Duration::ZERO, log_index).await.map(|_| ())
     }
 
     /// Includes a token in the excerpt, if it exists.
@@ -136,7 +161,13 @@ impl Feed {
     }
 
     /// Asks a server, which responds at once if `wait` is zero.
-    async fn ask(&self, cluster: &Cluster, server: SocketAddr, wait: Duration, log_index: u64) -> Result<(), String> {
+    async fn ask(
+        &self,
+        cluster: &Cluster,
+        server: SocketAddr,
+        wait: Duration,
+        log_index: u64,
+    ) -> Result<Standing, String> {
         let (mut tokens, version) = {
             let tokens = self.tokens.lock();
             (tokens.used.iter().copied().collect::<Vec<_>>(), tokens.version)
@@ -146,11 +177,13 @@ impl Feed {
         let seen = Seen { log_index: known.log_index.max(log_index), ..known };
         let request = encode(&ExcerptRequest { tokens, seen, wait });
         let client = &cluster.forwarder.client;
-        let body = client.ask(server, "/internal/excerpt", None, request, wait + ANSWER_MAX).await;
+        let body = client.ask(server, "/internal/excerpt", request, wait + ANSWER_MAX).await;
         let body = body.map_err(|error| error.to_string())?;
         let body = decode::<Result<Vec<u8>, RequestError>>(&body)?.map_err(|error| error.to_string())?;
         let response: ExcerptResponse = postcard::from_bytes(&body).map_err(|error| error.to_string())?;
-        self.take(cluster, response, version)
+        let is_cut_off = response.seen.leader == 0 && response.silence >= CUT_OFF_AFTER;
+        self.take(cluster, response, version)?;
+        Ok(if is_cut_off { Standing::CutOff } else { Standing::InContact })
     }
 
     /// Applies a response, unless a newer one arrived first.
@@ -159,6 +192,12 @@ impl Feed {
         let (mut latest, mut is_news) = (self.latest.lock(), false);
         if seen.log_index < latest.seen.log_index || tokens < latest.tokens {
             return Ok(());
+        }
+        if latest.lost_at.is_some_and(|index| seen.log_index < index) {
+            if seen.leader == 0 {
+                return Err("the server has no leader, and an older state than this agent".to_owned());
+            }
+            cluster.forwarder.shown.fetch_min(seen.log_index, Ordering::Relaxed);
         }
         if let Some(rows) = rows {
             let excerpt = Excerpt::decode(rows).map_err(|error| error.to_string())?;
@@ -189,7 +228,7 @@ impl Feed {
             settled: true,
             ..Status::default()
         };
-        *latest = Latest { seen, tokens, voters };
+        *latest = Latest { seen, tokens, voters, lost_at: None };
         cluster.forwarder.raft.observed(status);
         Ok(())
     }
@@ -213,12 +252,13 @@ impl Feed {
         }
     }
 
-    /// Forgets the log index, because the log of another cluster may be shorter.
+    /// Forgets the log index, because the log of another cluster may be shorter. Only a server with a leader can
+    /// take the agent back to a lower one.
     fn forget(&self, cluster: &Cluster) {
         let mut latest = self.latest.lock();
+        latest.lost_at = Some(latest.seen.log_index.max(cluster.forwarder.shown.load(Ordering::Relaxed)));
         latest.seen = Seen::default();
         self.wanted.send_replace(0);
-        cluster.forwarder.shown.store(0, Ordering::Relaxed);
     }
 
     fn lose_leader(&self, cluster: &Cluster) {

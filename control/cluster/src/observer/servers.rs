@@ -42,7 +42,7 @@ impl Servers {
         Some(next)
     }
 
-    /// Records that a server did not respond.
+    /// Records that a server did not respond, lags or is cut off.
     pub(super) fn failed(&self, server: SocketAddr, now: Instant) {
         let mut choice = self.0.lock();
         if choice.present.is_some_and(|(present, _)| present == server) {

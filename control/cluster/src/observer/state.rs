@@ -46,6 +46,8 @@ pub(super) struct Latest {
     /// The version of the tokens that the excerpt includes.
     pub(super) tokens: u64,
     pub(super) voters: Vec<Peer>,
+    /// The highest log index that the agent had seen when it lost all servers; `None` once it follows one again.
+    pub(super) lost_at: Option<u64>,
 }
 
 impl Feed {

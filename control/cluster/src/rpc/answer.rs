@@ -54,6 +54,15 @@ pub(super) async fn handle(
     request: Request<Incoming>,
 ) -> Response<Body> {
     let path = request.uri().path().to_owned();
+    // The log index that a client agent has already shown to its clients.
+    let shown = request.headers().get(LOG_INDEX).and_then(|index| index.to_str().ok()?.parse().ok());
+    if let Some(shown) = shown
+        && !cluster.forwarder.catches_up(shown).await
+    {
+        let mut response = Response::new(Either::Left(Full::from("this server is behind")));
+        *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
+        return response;
+    }
     if path.starts_with(HTTP) {
         return answer_http(cluster, handlers, caller, request).await.map(Either::Left);
     }
@@ -71,6 +80,9 @@ pub(super) async fn handle(
     };
     let mut response = Response::new(Either::Left(Full::new(Bytes::from(body))));
     *response.status_mut() = status;
+    if shown.is_some() {
+        response.headers_mut().insert(LOG_INDEX, HeaderValue::from(cluster.status.borrow().applied));
+    }
     response
 }
 
@@ -87,13 +99,6 @@ async fn answer_http(
         return response;
     };
     let agent = agent_of(caller, request.headers()).unwrap_or_default();
-    // The log index that the agent has already shown to its clients.
-    let shown = request.headers().get(LOG_INDEX).and_then(|index| index.to_str().ok()?.parse().ok());
-    if !cluster.forwarder.catches_up(shown.unwrap_or(0)).await {
-        let mut response = Response::new(Full::from("this server is behind"));
-        *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
-        return response;
-    }
     let mut response = access.answer(agent, request).await;
     // The leader's own log index is newer than its status; a follower has waited for its effect.
     let index = cluster.log_index().await.unwrap_or(0).max(cluster.status().applied);

@@ -44,5 +44,5 @@ pub use serve::RpcServer;
 pub use tls::RpcTls;
 pub(crate) use wire::{
     CommittedWrite, InitialVoter, LOG_INDEX, LeaderRequest, LeaderResponse, LeaderResult, Parties, ReadGuarantee,
-    RequestError, decode, encode,
+    RequestError, TOKEN, decode, encode,
 };

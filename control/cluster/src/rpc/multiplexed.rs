@@ -18,24 +18,21 @@ use tracing::debug;
 use super::client::{Lane, RESPONSE_MAX, RpcClient, RpcError, message, successful};
 use super::connections::Connection;
 use super::wire::AGENT;
-use crate::acl::Secret;
 
 /// HTTP/2 flow control windows, in bytes: per request, and per connection.
 const STREAM_WINDOW: u32 = 1 << 20;
 const CONNECTION_WINDOW: u32 = 8 << 20;
 
 impl RpcClient {
-    /// Sends a message with a token to a server and returns the body of a successful response.
+    /// Sends a message to a server and returns the body of a successful response.
     pub(crate) async fn ask(
         &self,
         to: SocketAddr,
         path: &str,
-        token: Option<&Secret>,
         body: Vec<u8>,
         timeout: Duration,
     ) -> Result<Bytes, RpcError> {
-        let mut request = message(to, path, Bytes::from(body))?;
-        super::client::add_token(to, token, request.headers_mut())?;
+        let request = message(to, path, Bytes::from(body))?;
         successful(to, self.ask_over_http(to, request, timeout).await?)
     }
 

@@ -21,7 +21,7 @@ const FORMAT: u8 = 1;
 /// The header by which a client agent gives its node name. Servers do not send it.
 pub(super) const AGENT: HeaderName = HeaderName::from_static("x-callboard-agent");
 /// The header with the token that a request of a client agent acts with.
-pub(super) const TOKEN: HeaderName = HeaderName::from_static("x-callboard-token");
+pub(crate) const TOKEN: HeaderName = HeaderName::from_static("x-callboard-token");
 /// The header of a Raft message whose sender leads without contact to a quorum.
 pub(super) const NO_QUORUM: HeaderName = HeaderName::from_static("x-callboard-no-quorum");
 /// The response header with the log index up to which the agent must apply entries to show the effect of a request.
