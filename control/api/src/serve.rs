@@ -11,9 +11,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use callboard_cluster::client_connections::{ClientConnections, ConnectionPermit, CountedApart};
+use callboard_cluster::descriptors::{Descriptor, Purpose};
 use callboard_cluster::tls::Tls;
 use futures_util::FutureExt as _;
-use http::Request;
+use http::{Request, StatusCode};
 use hyper::body::Incoming;
 use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
@@ -29,6 +30,7 @@ use tracing::{debug, warn};
 use crate::api::Api;
 use crate::dispatch::{Peer, handle};
 use crate::header_timer::{HeaderTimer, Requests};
+use crate::limits::Rejection;
 use crate::reply::Response;
 
 #[cfg(test)]
@@ -163,29 +165,42 @@ async fn accept(
                 continue;
             }
         };
-        let most = api.limits.load().connections_per_client;
+        let (place, descriptor) = match admit(api, clients, peer) {
+            Ok(admitted) => admitted,
+            Err(rejection) => {
+                let Ok(descriptor) = Descriptor::take(Purpose::Refusal) else { continue };
+                let release = |()| drop(descriptor);
+                match arrived {
+                    Accepted::Tcp(stream) => connections.spawn(refuse(stream, rejection).map(release)),
+                    Accepted::Unix(stream) => connections.spawn(refuse(stream, rejection).map(release)),
+                    // A client that expects TLS could not read a plain text response.
+                    Accepted::Tls(..) => continue,
+                };
+                continue;
+            }
+        };
         // Each poll of a token takes its lock, so connections do not share one.
-        let stop = stop.child_token();
-        match (clients.enter(peer, most), arrived) {
-            (Some(place), Accepted::Tcp(stream)) => {
-                connections.spawn(over_tcp(api.clone(), stream, place, stop));
-            }
-            (Some(place), Accepted::Tls(stream, acceptor)) => {
-                connections.spawn(over_tls(api.clone(), acceptor, stream, place, stop));
-            }
-            // A client that expects TLS could not read a plain text response.
-            (None, Accepted::Tls(..)) => {}
-            (Some(place), Accepted::Unix(stream)) => {
-                connections.spawn(over_unix(api.clone(), stream, place, stop));
-            }
-            (None, Accepted::Tcp(stream)) => {
-                connections.spawn(refuse(stream, most));
-            }
-            (None, Accepted::Unix(stream)) => {
-                connections.spawn(refuse(stream, most));
-            }
-        }
+        let (api, stop) = (api.clone(), stop.child_token());
+        let release = |()| drop(descriptor);
+        match arrived {
+            Accepted::Tcp(stream) => connections.spawn(over_tcp(api, stream, place, stop).map(release)),
+            Accepted::Tls(stream, tls) => connections.spawn(over_tls(api, tls, stream, place, stop).map(release)),
+            Accepted::Unix(stream) => connections.spawn(over_unix(api, stream, place, stop).map(release)),
+        };
     }
+}
+
+/// Counts a connection against the limit of its address and that of the process.
+fn admit(api: &Api, clients: &ClientConnections, peer: IpAddr) -> Result<(ConnectionPermit, Descriptor), Rejection> {
+    let max = api.limits.load().connections_per_client;
+    let Some(place) = clients.enter(peer, max) else {
+        let text = format!(
+            "Your IP is issuing too many concurrent connections, please rate limit your calls (limits.http_max_conns_per_client = {max})\n"
+        );
+        return Err((StatusCode::TOO_MANY_REQUESTS, text));
+    };
+    let descriptor = Descriptor::take(Purpose::Client);
+    Ok((place, descriptor.map_err(|error| (StatusCode::SERVICE_UNAVAILABLE, format!("{error}\n")))?))
 }
 
 async fn over_tcp(api: Arc<Api>, stream: TcpStream, place: ConnectionPermit, stop: CancellationToken) {
@@ -373,12 +388,9 @@ where
     served.map_err(io::Error::other)
 }
 
-async fn refuse<S: AsyncRead + AsyncWrite + Unpin>(mut stream: S, max: usize) {
-    let text = format!(
-        "Your IP is issuing too many concurrent connections, please rate limit your calls (limits.http_max_conns_per_client = {max})\n"
-    );
+async fn refuse<S: AsyncRead + AsyncWrite + Unpin>(mut stream: S, (status, text): Rejection) {
     let answer = format!(
-        "HTTP/1.1 429 Too Many Requests\r\nContent-Type: text/plain; charset=utf-8\r\nContent-Length: {}\r\nConnection: close\r\n\r\n{text}",
+        "HTTP/1.1 {status}\r\nContent-Type: text/plain; charset=utf-8\r\nContent-Length: {}\r\nConnection: close\r\n\r\n{text}",
         text.len()
     );
     let result: io::Result<()> = async {

@@ -13,6 +13,7 @@ use super::member_info::MemberInfo;
 use super::member_list::Member;
 use super::push_pull::{self, DUPLICATE, Request, Response};
 use super::task::TaskRequest;
+use crate::descriptors::{Descriptor, Purpose};
 use crate::sockets::Listener;
 
 /// The maximum number of connections at a time; further ones wait.
@@ -33,6 +34,7 @@ pub(super) async fn run(gossip: Gossip, listener: Box<dyn Listener>, stop: Cance
         let Ok(permit) = permits.clone().acquire_owned().await else { return };
         match accepted {
             Ok((stream, from)) => {
+                let Ok(descriptor) = Descriptor::take(Purpose::FromNode) else { continue };
                 let gossip = gossip.clone();
                 tokio::spawn(async move {
                     let served = push_pull::serve(&gossip.keyring, &gossip.statements, stream, |request| {
@@ -42,7 +44,7 @@ pub(super) async fn run(gossip: Gossip, listener: Box<dyn Listener>, stop: Cance
                     if let Err(error) = served {
                         debug!(error = &error as &dyn std::error::Error, %from, "gossip request over TCP failed");
                     }
-                    drop(permit);
+                    drop((permit, descriptor));
                 });
             }
             Err(error) => {

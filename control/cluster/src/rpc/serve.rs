@@ -20,6 +20,7 @@ use super::handlers::RpcHandlers;
 use super::refusals::Refusals;
 use super::tls::{RpcTls, accept};
 use crate::client_connections::ClientConnections;
+use crate::descriptors::{Descriptor, Purpose};
 use crate::handle::Cluster;
 use crate::sockets::{Listener, Stream};
 
@@ -75,13 +76,14 @@ async fn accept_connections(server: RpcServer, handlers: RpcHandlers) {
                     service.refusals.log(from.ip(), "connections", &reason);
                     continue;
                 };
+                let Ok(descriptor) = Descriptor::take(purpose(&service.cluster, from)) else { continue };
                 let (service, stop) = (service.clone(), stop.clone());
                 tokio::spawn(async move {
                     tokio::select! {
                         () = connection(&service, stream, from) => {}
                         () = stop.cancelled() => {}
                     }
-                    drop((place, permit));
+                    drop((place, permit, descriptor));
                 });
             }
             Err(error) => {
@@ -93,6 +95,13 @@ async fn accept_connections(server: RpcServer, handlers: RpcHandlers) {
             }
         }
     }
+}
+
+/// Servers get descriptors that other callers do not, so that many client agents cannot stop consensus.
+fn purpose(cluster: &Cluster, from: SocketAddr) -> Purpose {
+    let (members, from) = (cluster.members(), from.ip().to_canonical());
+    let is_server = members.iter().any(|member| member.info.is_server() && member.info.rpc.ip() == from);
+    if is_server { Purpose::FromServer } else { Purpose::FromNode }
 }
 
 async fn connection(service: &Arc<Service>, stream: Box<dyn Stream>, from: SocketAddr) {

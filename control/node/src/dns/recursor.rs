@@ -7,6 +7,7 @@
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
+use callboard_cluster::descriptors::{Descriptor, Purpose};
 use callboard_proto::dns::{Lookup, Record, RecordData, RecordType, Reply, ResponseCode};
 use callboard_proto::text::Text;
 use hickory_proto::op::{Message, Query};
@@ -182,6 +183,7 @@ async fn exchange(
     question: &[u8],
     carrier: Carrier,
 ) -> io::Result<Vec<u8>> {
+    let _descriptor = Descriptor::take(Purpose::Client)?;
     let mut reply = Vec::new();
     match carrier {
         Carrier::Udp => {

@@ -8,6 +8,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use callboard_cluster::descriptors::{Descriptor, Purpose};
 use tokio::io::{AsyncWriteExt as _, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
@@ -38,7 +39,7 @@ pub(super) async fn accept(shared: Shared, listener: TcpListener, slots: Arc<Sem
                 continue;
             }
         };
-        let Ok(slot) = slots.clone().try_acquire_owned() else {
+        let (Ok(slot), Ok(descriptor)) = (slots.clone().try_acquire_owned(), Descriptor::take(Purpose::Client)) else {
             // DNS cannot report too many connections; RFC 7766 section 6.2.2 recommends closing.
             add(&shared.counters.connections_refused);
             continue;
@@ -52,7 +53,7 @@ pub(super) async fn accept(shared: Shared, listener: TcpListener, slots: Arc<Sem
             if let Err(error) = ended {
                 debug!(error = &error as &dyn Error, "DNS connection closed with an error");
             }
-            drop(slot);
+            drop((slot, descriptor));
         });
     }
 }
