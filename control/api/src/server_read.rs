@@ -1,16 +1,17 @@
 //! On a client agent without a copy of the registry: forwards reads to a server.
 //!
 //! A blocked read goes on at another server when its own one fails. While no server responds, reads that may be old
-//! (`?cached`, `?stale`) get the last response with its age; others wait, and fail in the end.
+//! (`?cached`, `?stale`) get the last response with its age, if they accept that age; others wait, and fail in the end.
 
 use std::time::{Duration, Instant};
 
 use callboard_proto::api::meta::{self, TOKEN};
-use callboard_proto::api::query::{Consistency, ReadOptions};
+use callboard_proto::api::query::{Consistency, QueryError, ReadOptions, check_cache_control};
 use http::header::{ACCEPT, AGE};
 use http::{HeaderName, HeaderValue, Method, Request, StatusCode};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
+use crate::catch_up::catch_up;
 use crate::last_answers::{LastAnswer, Question};
 use crate::relay::without_connection_headers;
 use crate::reply::{self, Failure, Response};
@@ -26,6 +27,8 @@ const SERVER_WAIT: Duration = Duration::from_secs(7);
 const ANSWER_MAX: Duration = Duration::from_secs(30);
 /// Parameters on which the response does not depend.
 const PASSING: [&str; 8] = ["index", "wait", "token", "cached", "stale", "consistent", "leader", "max_stale"];
+/// Parameters that filter, sort or format the rows of a response, and leave its index as it is.
+const FORM: [&str; 10] = ["raw", "pretty", "passing", "tag", "filter", "near", "node-meta", "dc", "ns", "partition"];
 const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
 
 /// Forwards a read to a server. `target` is the path and the query as received.
@@ -35,34 +38,52 @@ pub(crate) async fn read(call: &Call<'_>, target: &str) -> Result<Response, Fail
     let blocks = options.index.filter(|index| index.0 > 0).is_some();
     let wait = if blocks { call.api.limits.load().wait(options.wait, fastrand::u64(..)) } else { Duration::ZERO };
     let may_be_old = options.cached || options.consistency == Consistency::Stale;
-    let question = may_be_old.then(|| question(call));
+    let (question, age_max) = (question(call), age_max(call, &options)?);
+    let last = || {
+        let last = call.api.last_answers.get(&question).filter(|_| may_be_old)?;
+        let has_same_rights = last.rights.is_none() || last.rights == rights(call);
+        (has_same_rights && age_max.is_none_or(|max| last.staleness() <= max)).then(|| old(last, &options))
+    };
     let _waits = blocks.then(|| call.api.telemetry.waiter());
     let begun = Instant::now();
     let mut target = target.to_owned();
-    if options.cached && call.api.cluster.leader_address().is_empty() {
-        // The servers have no leader, but they have data.
-        target.push_str("&stale");
-    }
     let mut failing_since = None;
     loop {
         let left = wait.saturating_sub(begun.elapsed());
         let asked = Instant::now();
-        match call.api.cluster.ask_server_over_http(request(call, &target)?, left + ANSWER_MAX).await {
+        // Servers without a leader still have data.
+        let stale = match age_max {
+            _ if !options.cached || !call.api.cluster.leader_address().is_empty() => String::new(),
+            Some(max) => format!("&max_stale={}ms", max.as_millis()),
+            None => "&stale".to_owned(),
+        };
+        match call
+            .api
+            .cluster
+            .ask_server_over_http(request(call, &format!("{target}{stale}"))?, left + ANSWER_MAX)
+            .await
+        {
             Ok(answer) => {
                 let (mut head, body) = answer.into_parts();
                 without_connection_headers(&mut head.headers);
-                let last = question.as_ref().filter(|_| head.status.is_server_error());
-                if let Some(last) = last.and_then(|question| call.api.last_answers.get(question)) {
-                    return Ok(old(last, &options));
+                if head.status.is_server_error()
+                    && let Some(response) = last()
+                {
+                    return Ok(response);
                 }
-                if let Some(question) = question.filter(|_| head.status == StatusCode::OK) {
-                    let (headers, body) = (head.headers.clone(), body.clone());
-                    call.api.last_answers.put(question, LastAnswer { headers, body, at: Instant::now() });
+                let is_leaderless = head.headers.get(meta::KNOWN_LEADER).is_some_and(|known| known == "false");
+                let (status, headers, at) = (head.status, head.headers, Instant::now());
+                if may_be_old && status == StatusCode::OK && !is_leaderless {
+                    // From here on, the agent learns of changes to the token, also without a request.
+                    catch_up(call, call.route, false).await?;
                 }
-                let mut response = reply::bytes(body);
-                *response.status_mut() = head.status;
-                *response.headers_mut() = head.headers;
-                return Ok(response);
+                let answer = LastAnswer { status, headers, body, rights: rights(call), asked, at };
+                call.api.last_answers.record(&question, &answer, may_be_old);
+                // A server that is cut off ends the wait early. It goes on at the agent's next server.
+                let is_unchanged = options.index.is_some_and(|index| index.0 == answer.index());
+                if !(is_leaderless && is_unchanged && begun.elapsed() < wait) {
+                    return Ok(response(answer));
+                }
             }
             Err(callboard_cluster::Error::NoLeader) => {}
             Err(error) => return Err(error.into()),
@@ -71,9 +92,10 @@ pub(crate) async fn read(call: &Call<'_>, target: &str) -> Result<Response, Fail
         let since = if asked.elapsed() > Duration::from_secs(1) { Instant::now() } else { asked };
         let since = *failing_since.get_or_insert(since);
         if begun.elapsed() >= wait {
-            let last = question.as_ref().and_then(|question| call.api.last_answers.get(question));
-            if let Some(last) = last.filter(|_| since.elapsed() >= LAST_ANSWER_AFTER) {
-                return Ok(old(last, &options));
+            if since.elapsed() >= LAST_ANSWER_AFTER
+                && let Some(response) = last()
+            {
+                return Ok(response);
             }
             if since.elapsed() >= SERVER_WAIT {
                 return Err(callboard_cluster::Error::NoLeader.into());
@@ -110,14 +132,36 @@ fn request(call: &Call<'_>, target: &str) -> Result<Request<bytes::Bytes>, Failu
 
 /// The cache key: everything that the response depends on.
 fn question(call: &Call<'_>) -> Question {
-    let mut parameters: Vec<&str> = call
-        .query
-        .split('&')
-        .filter(|pair| !PASSING.contains(&pair.split_once('=').map_or(*pair, |(name, _)| name)))
-        .collect();
+    let is_among = |names: &[&str], pair: &str| names.contains(&pair.split_once('=').map_or(pair, |(name, _)| name));
+    let mut parameters: Vec<&str> =
+        call.query.split('&').filter(|pair| !pair.is_empty() && !is_among(&PASSING, pair)).collect();
     parameters.sort_unstable();
-    let path = format!("{}{}?{}", call.route, call.rest, parameters.join("&"));
-    (call.api.acl.token_of(call.token.as_ref()).hash(), path)
+    let (form, rows): (Vec<&str>, Vec<&str>) = parameters.into_iter().partition(|pair| is_among(&FORM, pair));
+    Question {
+        token: call.api.acl.token_of(call.token.as_ref()).hash(),
+        rows: format!("{}{}?{}", call.route, utf8_percent_encode(call.rest, ENCODED), rows.join("&")),
+        form: form.join("&"),
+    }
+}
+
+/// The fingerprint of the caller's permissions; `None` if this agent does not know its token, or it has expired.
+fn rights(call: &Call<'_>) -> Option<String> {
+    call.access().ok()?.fingerprint().map(str::to_owned)
+}
+
+/// The age up to which the caller accepts an earlier response: by `max_stale`, and for a cached read by `Cache-Control`.
+fn age_max(call: &Call<'_>, options: &ReadOptions) -> Result<Option<Duration>, QueryError> {
+    let Some(header) = call.cache_control.as_ref().filter(|_| options.cached) else { return Ok(options.max_stale) };
+    let header = header.to_str().map_err(|_| QueryError::CacheControl)?;
+    check_cache_control(header)?;
+    let seconds = |wanted: &str| {
+        let mut directives = header.split(',').map(|directive| directive.split_once('=').unwrap_or((directive, "0")));
+        let (_, seconds) = directives.find(|(name, _)| name.trim().eq_ignore_ascii_case(wanted))?;
+        seconds.trim().parse().ok().map(Duration::from_secs)
+    };
+    // As in Consul, `stale-if-error` is a total age, and also applies after a failed revalidation.
+    let by_header = seconds("must-revalidate").or_else(|| seconds("max-age")).max(seconds("stale-if-error"));
+    Ok(by_header.into_iter().chain(options.max_stale).min())
 }
 
 /// The target of a blocked read whose server failed, with the rest of its wait.
@@ -129,11 +173,17 @@ fn with_wait(target: &str, left: Duration) -> String {
     format!("{path}?{}", parameters.join("&"))
 }
 
+fn response(answer: LastAnswer) -> Response {
+    let mut response = reply::bytes(answer.body);
+    *response.status_mut() = answer.status;
+    *response.headers_mut() = answer.headers;
+    response
+}
+
 /// An earlier response, marked with its age.
 fn old(last: LastAnswer, options: &ReadOptions) -> Response {
-    let age = last.at.elapsed();
-    let mut response = reply::bytes(last.body);
-    *response.headers_mut() = last.headers;
+    let age = last.staleness();
+    let mut response = response(last);
     let headers = response.headers_mut();
     let number = |number: u128| HeaderValue::from(u64::try_from(number).unwrap_or(u64::MAX));
     headers.insert(HeaderName::from_static(meta::KNOWN_LEADER), HeaderValue::from_static("false"));

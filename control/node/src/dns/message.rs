@@ -1,5 +1,6 @@
 //! The messages by which a client agent has a server find the rows for a name. Pure, so that a fuzz target can include them.
 
+use std::collections::HashSet;
 use std::net::IpAddr;
 
 use callboard_proto::dns::{Found, InstanceRow, Lookup, NodeRow, Order, ServiceTtl};
@@ -44,6 +45,17 @@ pub struct FoundInstance {
 }
 
 impl FoundRows {
+    /// These instances, as far as a later response for their whole service still lists them.
+    pub(super) fn still_in(&self, later: &FoundRows) -> FoundRows {
+        let (FoundRows::Instances { rows, .. }, FoundRows::Instances { rows: listed, order, ttl }) = (self, later)
+        else {
+            return FoundRows::Nothing;
+        };
+        let own: HashSet<_> = rows.iter().map(|row| (&row.node.name, &row.address, row.port)).collect();
+        let rows = listed.iter().filter(|row| own.contains(&(&row.node.name, &row.address, row.port)));
+        FoundRows::Instances { rows: rows.cloned().collect(), order: *order, ttl: *ttl }
+    }
+
     /// Borrows the rows as a [`Found`].
     pub(super) fn as_found(&self) -> Found<'_> {
         match self {
