@@ -289,6 +289,7 @@ pub(crate) const TABLE: &[(&str, &str, &str, Needs)] = &[
     // Public endpoints.
     ("GET", "/v1/status/leader", "", Nothing),
     ("GET", "/v1/status/peers", "", Nothing),
+    ("GET", "/v1/status/ready", "", Nothing),
     ("GET", "/v1/openapi.json", "", Nothing),
     ("GET", "/ui/", "", Nothing),
 ];

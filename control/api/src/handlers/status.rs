@@ -1,14 +1,21 @@
 //! `/v1/status/…`, `/metrics` and the web console.
 
+use std::time::Duration;
+
 use callboard_proto::acl::{Level, Resource};
+use callboard_proto::api::query::Consistency;
 use http::HeaderValue;
 use http::header::CONTENT_TYPE;
 
+use crate::api::Api;
 use crate::reply::{self, Failure, Response};
 use crate::request::Call;
 use crate::response_body::ResponseBody;
 use crate::route::{Route, get, ready};
 use crate::route_schema::*;
+
+/// How long a ready node may take to catch up. Probes of Kubernetes give up after one second.
+const CATCH_UP_MAX: Duration = Duration::from_millis(900);
 
 pub(crate) const ROUTES: &[Route] = &[
     Route {
@@ -20,6 +27,13 @@ pub(crate) const ROUTES: &[Route] = &[
         operations: &[
             get("List the addresses of the voters", |call| ready(peers(call))).returns(schema_of::<Vec<String>>())
         ],
+    },
+    Route {
+        path: "/v1/status/ready",
+        operations: &[get("Tell whether this node knows a leader and has caught up", |call| Box::pin(readiness(call)))
+            .returns(schema_of::<Readiness>())
+            .also(&["503"])
+            .extension()],
     },
     Route {
         path: "/metrics",
@@ -34,6 +48,38 @@ pub(crate) const ROUTES: &[Route] = &[
         ],
     },
 ];
+
+/// Whether a node is ready for clients.
+#[derive(serde::Serialize, schemars::JsonSchema)]
+#[serde(rename_all = "PascalCase")]
+struct Readiness {
+    /// Whether the node knows a leader and has caught up with it.
+    ready: bool,
+    /// Why it is not ready; otherwise empty.
+    reason: &'static str,
+}
+
+async fn readiness(call: &Call<'_>) -> Result<Response, Failure> {
+    call.check_datacenter(call.params.get("dc").unwrap_or(""))?;
+    let reason = why_not_ready(call.api).await;
+    let mut response = reply::json(&Readiness { ready: reason.is_none(), reason: reason.unwrap_or("") }, call.pretty());
+    if reason.is_some() {
+        *response.status_mut() = http::StatusCode::SERVICE_UNAVAILABLE;
+    }
+    Ok(response)
+}
+
+async fn why_not_ready(api: &Api) -> Option<&'static str> {
+    let cluster = &api.cluster;
+    if api.stop.is_cancelled() || cluster.is_leaving() {
+        return Some("this node is stopping");
+    }
+    if cluster.leader_address().is_empty() || cluster.is_cut_off() {
+        return Some("no leader is known");
+    }
+    let read = tokio::time::timeout(CATCH_UP_MAX, cluster.query(Consistency::Leader)).await;
+    (cluster.is_repairing() || !matches!(read, Ok(Ok(_)))).then_some("this node has not caught up with a leader")
+}
 
 fn console(call: &Call<'_>) -> Result<Response, Failure> {
     if !call.api.identity.console {

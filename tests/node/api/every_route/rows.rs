@@ -184,6 +184,7 @@ pub(super) const REQUESTS: &[(&str, &str, &str, Wait)] = &[
     ("GET", "/v1/session/node/n1", "", Index),
     ("GET", "/v1/status/leader", "", Never),
     ("GET", "/v1/status/peers", "", Never),
+    ("GET", "/v1/status/ready", "", Never),
     ("PUT", "/v1/txn", r#"[{"Check": {"Verb": "get", "Check": {"Node": "n2", "CheckID": "c"}}}]"#, Never),
 ];
 
