@@ -7,15 +7,21 @@
 //! | `leader_failure` | leaders that hang, lose their disk or their quorum, or are stopped |
 //! | `durability`, `linear` | acknowledged writes are kept, in one order |
 //! | `client_agent`, `local_state`, `owners` | reads at a client agent; the services of a host |
+//! | `cut_off`, `agent_cache` | clients of a server without a leader; a client agent without servers |
+//! | `readiness`, `open_files` | the start under an orchestrator; more connections than descriptors |
+//! | `disclosure` | gossip keys and xDS addresses, which only permitted callers get |
 //! | `decisions` | an operator's drain, maintenance and weight |
 //! | `events`, `coordinates` | user events and network coordinates |
 //! | `node_port`, `readable_secrets` | the RPC port; the secrets of tokens |
 //! | `upgrade` | data and clusters of released versions |
 
+mod agent_cache;
 mod client_agent;
 mod coordinates;
+mod cut_off;
 mod decisions;
 mod default_ports;
+mod disclosure;
 mod durability;
 mod events;
 mod identity;
@@ -24,6 +30,9 @@ mod linear;
 mod local_state;
 mod membership;
 mod node_port;
+mod open_files;
 mod owners;
 mod readable_secrets;
+mod readiness;
 mod upgrade;
+mod xds_stream;
