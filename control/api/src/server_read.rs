@@ -57,12 +57,8 @@ pub(crate) async fn read(call: &Call<'_>, target: &str) -> Result<Response, Fail
             Some(max) => format!("&max_stale={}ms", max.as_millis()),
             None => "&stale".to_owned(),
         };
-        match call
-            .api
-            .cluster
-            .ask_server_over_http(request(call, &format!("{target}{stale}"))?, left + ANSWER_MAX)
-            .await
-        {
+        let request = request(call, &format!("{target}{stale}"))?;
+        match call.api.cluster.ask_server_over_http(request, left + ANSWER_MAX).await {
             Ok(answer) => {
                 let (mut head, body) = answer.into_parts();
                 without_connection_headers(&mut head.headers);
