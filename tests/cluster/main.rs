@@ -8,17 +8,23 @@
 //! | `durability`, `linear` | acknowledged writes are kept, in one order |
 //! | `client_agent`, `local_state`, `owners` | reads at a client agent; the services of a host |
 //! | `dead_instances`, `full_host` | TTLs at bad moments; draining a host whose disk is full |
+//! | `cut_off`, `agent_cache` | clients of a server without a leader; a client agent without servers |
+//! | `readiness`, `open_files` | the start under an orchestrator; more connections than descriptors |
+//! | `disclosure` | gossip keys and xDS addresses, which only permitted callers get |
 //! | `decisions` | an operator's drain, maintenance and weight |
 //! | `events`, `coordinates` | user events and network coordinates |
 //! | `node_port`, `readable_secrets` | the RPC port; the secrets of tokens |
 //! | `size` | large snapshots and files, the quota, the cost of a change among many rows |
 //! | `upgrade` | data and clusters of released versions |
 
+mod agent_cache;
 mod client_agent;
 mod coordinates;
+mod cut_off;
 mod dead_instances;
 mod decisions;
 mod default_ports;
+mod disclosure;
 mod durability;
 mod events;
 mod full_host;
@@ -28,7 +34,10 @@ mod linear;
 mod local_state;
 mod membership;
 mod node_port;
+mod open_files;
 mod owners;
 mod readable_secrets;
+mod readiness;
 mod size;
 mod upgrade;
+mod xds_stream;

@@ -12,7 +12,9 @@ mod agent_forwarding;
 mod batch;
 pub mod client_connections;
 mod comparison;
+mod cut_off;
 mod decision_expiry;
+pub mod descriptors;
 mod error;
 #[cfg(feature = "testing")]
 pub mod fuzz;

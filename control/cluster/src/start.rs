@@ -116,6 +116,7 @@ impl Cluster {
             bootstrap_promise: BootstrapPromise::default(),
             leaving: AtomicBool::new(false),
             stop_reason: OnceLock::new(),
+            cut_off: tokio::sync::watch::Sender::new(false),
             health_history: HealthHistory::default(),
             events: Mutex::new(Some(events)),
             quota: Quota::default(),
@@ -127,6 +128,7 @@ impl Cluster {
             Cluster { forwarder, read_barriers, registry, hub, proposals, status, lock_delays, gossip, shared };
         tokio::spawn(cluster_id::run(cluster.clone(), id_file, stop.clone()));
         if !cluster.observes() {
+            tokio::spawn(crate::cut_off::run(cluster.clone(), stop.clone()));
             tokio::spawn(outdated::run(cluster.clone(), stop.clone()));
             tokio::spawn(cluster.shared.hashes.clone().run(stop.clone()));
             tokio::spawn(comparison::leader::run(cluster.clone(), stop.clone()));

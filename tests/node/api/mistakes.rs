@@ -62,6 +62,7 @@ fn operations(http: &Http) -> Vec<(String, String, Value)> {
 #[test]
 fn every_write_refuses_or_names_a_misspelt_field() {
     let (_node, http) = world();
+    let query = text(&send(&http, "POST", "/v1/query", &json!({"Service": {"Service": "web"}})).ok().json()["ID"]);
     let (before, mut wrong, mut free) = (data(&http), Vec::new(), Vec::new());
     for (method, path, operation) in operations(&http).into_iter().filter(|(method, ..)| method != "GET") {
         assert_eq!(data(&http), before, "before {method} {path}");
@@ -74,8 +75,13 @@ fn every_write_refuses_or_names_a_misspelt_field() {
             "/v1/txn" => json!([{"KV": {"Verb": "delete-tree", "Misspelt": "x"}}]),
             "/v1/catalog/deregister" => json!({"Node": "outside", "Misspelt": "x"}),
             "/v1/config" => json!({"Kind": "service-defaults", "Name": "web", "Misspelt": "x"}),
+            "/v1/coordinate/update" => {
+                json!({"Node": "outside", "Coord": {"Vec": vec![0; 8], "Error": 1, "Adjustment": 0, "Height": 1}, "Misspelt": "x"})
+            }
+            "/v1/internal/acl/authorize" => json!([{"Misspelt": "x"}]),
             _ => json!({"Misspelt": "x"}),
         };
+        let path = if method == "PUT" { path.replace(&format!("query/{ID}"), &format!("query/{query}")) } else { path };
         let reply = send(&http, &method, &path, &body);
         let is_refused = reply.status == 400 && reply.text().contains("Misspelt");
         if !is_refused && reply.header(IGNORED) != Some("Misspelt") {
@@ -149,7 +155,7 @@ fn mistakes_widen_no_deletion_and_others_are_named_also_at_a_client_agent() {
         let check = json!({"Name": "c", "Definition": {"Intervall": "1s"}});
         let row = json!({"Node": "n", "Address": "192.0.2.2", "Service": {"Service": "s", "Tag": ["a"]}, "Check": check, "a,\r\nü": 1});
         let reply = http.put_json("/v1/catalog/register?cass=1", &row);
-        assert_eq!(reply.header(IGNORED), Some("?cass, Service.Tag, a%2C%0D%0A%C3%BC, Check.Definition.Intervall"));
+        assert_eq!(reply.header(IGNORED), Some("?cass, a%2C%0D%0A%C3%BC, Service.Tag, Check.Definition.Intervall"));
     }
     wait::until_true("the warning", LONG, || server.process.stderr().contains("Service.Tag"));
 }
