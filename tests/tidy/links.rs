@@ -43,7 +43,8 @@ fn links_between_pages_lead_somewhere() {
             checked += 1;
             let (file, anchor) = link.split_once('#').unwrap_or((&link, ""));
             let target = if file.is_empty() { path.clone() } else { path.with_file_name(file) };
-            let found = if anchor.is_empty() {
+            // `limits` checks the anchors that name constants.
+            let found = if anchor.is_empty() || target.extension().is_some_and(|extension| extension == "rs") {
                 target.exists()
             } else {
                 fs::read_to_string(&target).is_ok_and(|text| anchors(&text).contains(anchor))

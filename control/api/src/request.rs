@@ -10,6 +10,7 @@ use callboard_cluster::acl::{Access, Secret};
 use callboard_node::local_state::{Writer, Written};
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::agent::{NODE_ADDRESS_PARAM, NODE_PARAM};
+use callboard_proto::api::limits::ADDRESS_MAX;
 use callboard_proto::api::query::{NEAR_AGENT, Params, QueryError, ReadOptions, check_cache_control};
 use callboard_proto::api::valid::{self, InvalidRequest};
 use callboard_proto::{Index, Node, NodeName};
@@ -174,7 +175,7 @@ impl Call<'_> {
             return Ok(Scope { node: identity.node(), update: NodeUpdate::Ensure, owner: Owner::Application });
         }
         let address = self.params.filled(NODE_ADDRESS_PARAM).unwrap_or("");
-        let address = valid::text(NODE_ADDRESS_PARAM, address, 512)?;
+        let address = valid::text(NODE_ADDRESS_PARAM, address, ADDRESS_MAX)?;
         let update = if address.is_empty() { NodeUpdate::Skip } else { NodeUpdate::Put };
         Ok(Scope { node: Node { name, address, ..Node::default() }, update, owner: Owner::Elsewhere })
     }

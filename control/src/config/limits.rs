@@ -13,6 +13,12 @@ use super::error::{ConfigError, invalid};
 use super::file::FileConfig;
 use super::sections::RequestKeys;
 
+/// The default number of HTTP connections of one address.
+const CONNECTIONS_DEFAULT: usize = 200;
+/// The same between nodes. More than Consul's 100, because each request in progress has a connection of its own.
+const NODE_CONNECTIONS_DEFAULT: usize = 1024;
+/// The default limit for request headers, in bytes.
+const HEADERS_DEFAULT: usize = 400 * 1024;
 /// The largest accepted limit for a value or a transaction, in bytes: a command must fit into one log entry.
 const BODY_MAX: u64 = 2 * 1024 * 1024;
 /// The largest accepted limit for request headers, in bytes.
@@ -106,9 +112,8 @@ impl LimitSettings {
             Some(count) => usize::try_from(count).unwrap_or(usize::MAX),
         };
         Ok(LimitSettings {
-            connections_per_client: connections(keys.http_max_conns_per_client, 200),
-            // More than Consul's 100, because each request in progress has a connection of its own.
-            node_connections_per_client: connections(keys.rpc_max_conns_per_client, 1024),
+            connections_per_client: connections(keys.http_max_conns_per_client, CONNECTIONS_DEFAULT),
+            node_connections_per_client: connections(keys.rpc_max_conns_per_client, NODE_CONNECTIONS_DEFAULT),
             kv_value_max: size("limits.kv_max_value_size", keys.kv_max_value_size, BODY_MAX, VALUE_MAX)?,
             txn_body_max: size("limits.txn_max_req_len", keys.txn_max_req_len, BODY_MAX, VALUE_MAX)?,
             registry_max: size("limits.registry_max_size", keys.registry_max_size, QUOTA_MAX, QUOTA_DEFAULT as usize)?,
@@ -117,7 +122,7 @@ impl LimitSettings {
                 "http_config.max_header_bytes",
                 file.http_config.max_header_bytes,
                 HEADERS_MAX,
-                400 * 1024,
+                HEADERS_DEFAULT,
             )?
             .max(8 * 1024),
         })

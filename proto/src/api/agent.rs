@@ -8,6 +8,7 @@ use super::check::{CheckRequest, NewCheck};
 use super::decode::{Ignored, Unknown};
 use super::health::HealthCheck;
 pub use super::instance::{AddressRequest, ConnectRequest, WeightsRequest};
+use super::limits::{ADDRESS_MAX, TAG_MAX, TEXT_MAX};
 use super::proxy::{Owner, ProxyRequest, validate_kind};
 use super::valid::{InvalidRequest, text, validate_meta};
 use crate::index::Index;
@@ -162,7 +163,7 @@ impl ServiceRequest {
                     "Invalid TaggedAddresses: {tag:?} must hold an IP address of that family"
                 )));
             }
-            text("TaggedAddresses", &address.address, 512)?;
+            text("TaggedAddresses", &address.address, ADDRESS_MAX)?;
             tagged.insert(
                 Text::from(tag.as_str()),
                 ServiceAddress { address: address.address.as_str().into(), port: address.port },
@@ -192,7 +193,7 @@ impl ServiceRequest {
             Some(read) => {
                 let canonical =
                     serde_json::to_string(read).map_err(|error| InvalidRequest(format!("Proxy: {error}")))?;
-                text("Proxy", &canonical, 64 * 1024)?
+                text("Proxy", &canonical, TEXT_MAX)?
             }
         };
         Ok(Instance {
@@ -202,15 +203,15 @@ impl ServiceRequest {
             tags: self
                 .tags
                 .iter()
-                .map(|tag| text("Tags", tag, 1024))
+                .map(|tag| text("Tags", tag, TAG_MAX))
                 .collect::<Result<Vec<_>, _>>()?
                 .into_iter()
                 .collect(),
-            address: text("Address", &self.address, 512)?,
+            address: text("Address", &self.address, ADDRESS_MAX)?,
             tagged_addresses: tagged.into(),
             meta: validate_meta("Service Meta", &self.meta)?,
             port: self.port,
-            socket_path: text("SocketPath", &self.socket_path, 1024)?,
+            socket_path: text("SocketPath", &self.socket_path, TAG_MAX)?,
             weights: self.weights.unwrap_or_default().validate()?,
             enable_tag_override: self.enable_tag_override,
             proxy,

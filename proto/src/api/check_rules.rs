@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::check::{CheckRequest, LimitRequest, NewCheck};
+use super::limits::{ARGUMENTS_MAX, TEXT_MAX};
 use super::valid::InvalidRequest;
 use crate::check::{Check, CheckOwner, CheckStatus};
 use crate::definition::{
@@ -12,9 +13,6 @@ use crate::definition::{
 use crate::duration::GoDuration;
 use crate::name::{CheckId, InstanceId, NodeName};
 use crate::text::Text;
-
-/// The maximum length of free texts (notes, output, body, arguments), in bytes.
-const TEXT_MAX: usize = 64 * 1024;
 
 fn invalid(message: impl Into<String>) -> InvalidRequest {
     InvalidRequest(message.into())
@@ -187,7 +185,7 @@ impl CheckRequest {
             });
         }
         if !self.args.is_empty() {
-            if self.args.len() > 256 {
+            if self.args.len() > ARGUMENTS_MAX {
                 return Err(invalid(format!(
                     "Invalid check: Args has {} items; at most 256 are accepted",
                     self.args.len()

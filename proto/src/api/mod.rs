@@ -22,6 +22,7 @@ pub mod health;
 mod instance;
 pub mod intention;
 pub mod kv;
+pub mod limits;
 pub mod meta;
 mod newer_fields;
 #[cfg(feature = "server")]

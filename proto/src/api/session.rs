@@ -8,6 +8,7 @@ use super::valid::{InvalidRequest, text};
 use crate::check::SERF_HEALTH;
 use crate::duration::GoDuration;
 use crate::index::Index;
+use crate::name::NAME_MAX;
 use crate::name::{CheckId, NodeName};
 use crate::session::{SessionBehavior, SessionRow};
 
@@ -118,7 +119,7 @@ impl SessionRequest {
         let service_checks = self.service_checks.unwrap_or_default().into_iter().map(|check| check.id).collect();
         Ok(SessionRow {
             id: id.into(),
-            name: text("Name", &self.name, 512)?,
+            name: text("Name", &self.name, NAME_MAX)?,
             node,
             lock_delay: self.lock_delay.map_or(LOCK_DELAY_DEFAULT, |delay| delay.0),
             behavior,

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::limits::{META_KEY_MAX, META_PAIRS_MAX, META_VALUE_MAX};
 use crate::text::{Meta, Text};
 
 /// A request that was parsed but is invalid. The text names the field and is the body of the 400 response.
@@ -39,18 +40,18 @@ pub fn only_default(field: &str, value: &str) -> Result<(), InvalidRequest> {
 /// # Errors
 /// Names the pair and the rule.
 pub fn validate_meta(field: &str, pairs: &BTreeMap<String, String>) -> Result<Meta, InvalidRequest> {
-    if pairs.len() > 64 {
+    if pairs.len() > META_PAIRS_MAX {
         return Err(InvalidRequest(format!("Invalid {field}: {} pairs given; at most 64 are accepted", pairs.len())));
     }
     for (key, value) in pairs {
         let plain = key.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_' || byte == b'-');
-        if key.is_empty() || key.len() > 128 || !plain {
+        if key.is_empty() || key.len() > META_KEY_MAX || !plain {
             let key: String = key.chars().take(64).collect();
             return Err(InvalidRequest(format!(
                 "Invalid {field}: key {key:?} must be 1 to 128 characters of A-Z, a-z, 0-9, _ and -"
             )));
         }
-        if value.len() > 512 {
+        if value.len() > META_VALUE_MAX {
             return Err(InvalidRequest(format!(
                 "Invalid {field}: the value of {key:?} is {} bytes long; at most 512 are accepted",
                 value.len()

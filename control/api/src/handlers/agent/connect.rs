@@ -17,6 +17,9 @@ use crate::route::{self, Route};
 use crate::route_schema::*;
 use crate::timestamp::rfc3339;
 
+/// The longest name of a service in a certificate, in bytes.
+const SERVICE_MAX: usize = 255;
+
 pub(crate) const ROUTES: &[Route] = &[
     Route {
         path: "/v1/agent/connect/ca/roots",
@@ -49,7 +52,7 @@ const LAST_CONTACT: HeaderName = HeaderName::from_static(meta::LAST_CONTACT);
 async fn leaf(call: &mut Call<'_>) -> Result<Response, Failure> {
     let options = call.read_options()?;
     let service = call.argument("Missing service name")?;
-    if service.len() > 255 || service.chars().any(char::is_control) {
+    if service.len() > SERVICE_MAX || service.chars().any(char::is_control) {
         return Err(Failure::BadRequest("Invalid service name: expected up to 255 printable characters".to_owned()));
     }
     call.permit(Resource::Service, service, Level::Write)?;

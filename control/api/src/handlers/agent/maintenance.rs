@@ -4,6 +4,7 @@
 
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::check::NewCheck;
+use callboard_proto::api::limits::TEXT_MAX;
 use callboard_proto::api::query::parse_bool;
 use callboard_proto::api::valid;
 use callboard_proto::check::{CheckOwner, NODE_MAINTENANCE, SERVICE_MAINTENANCE};
@@ -93,7 +94,7 @@ pub(crate) fn maintenance_check(call: &Call<'_>, node: NodeName, instance: Insta
         id: check_id(&instance)?,
         name: name.into(),
         status: CheckStatus::Critical,
-        notes: valid::text("reason", call.params.filled("reason").unwrap_or(&default), 64 * 1024)?,
+        notes: valid::text("reason", call.params.filled("reason").unwrap_or(&default), TEXT_MAX)?,
         output: Text::default(),
         instance,
         service: ServiceName::none(),

@@ -4,9 +4,11 @@ use callboard_proto::api::agent::ServiceRequest;
 use callboard_proto::api::catalog::{CatalogCheckRequest, CatalogServiceRequest, DeregisterRequest, RegisterRequest};
 use callboard_proto::api::check::{CheckRequest, NewCheck};
 use callboard_proto::api::decode::{Unknown, from_slice};
+use callboard_proto::api::limits::{ADDRESS_MAX, ADDRESSES_MAX, META_KEY_MAX, TEXT_MAX};
 use callboard_proto::api::proxy::ProxyRequest;
 use callboard_proto::api::valid::{InvalidRequest, text, validate_meta};
 use callboard_proto::check::CheckOwner;
+use callboard_proto::name::NAME_MAX;
 use callboard_proto::text::{Meta, Text};
 use callboard_proto::{Check, CheckId, CheckStatus, Index, InstanceId, Node, NodeName, ServiceName};
 use callboard_registry::{Command, Missing, NodeUpdate, Prune, Registration};
@@ -81,7 +83,7 @@ pub(crate) fn registration(request: RegisterRequest) -> Result<Registration, Fai
     let name = NodeName::parse(&request.node).map_err(|error| InvalidRequest(format!("Invalid Node: {error}")))?;
     let node = Node {
         id: text("ID", &request.id, 64)?,
-        address: text("Address", &request.address, 512)?,
+        address: text("Address", &request.address, ADDRESS_MAX)?,
         tagged_addresses: addresses(&request)?,
         meta: node_meta(&request)?,
         name: name.clone(),
@@ -108,11 +110,14 @@ pub(crate) fn registration(request: RegisterRequest) -> Result<Registration, Fai
 }
 
 fn addresses(request: &RegisterRequest) -> Result<Meta, Failure> {
-    if request.tagged_addresses.len() > 64 {
-        return Err(Failure::BadRequest("Invalid TaggedAddresses: at most 64 are accepted".to_owned()));
+    if request.tagged_addresses.len() > ADDRESSES_MAX {
+        return Err(Failure::BadRequest(format!("Invalid TaggedAddresses: at most {ADDRESSES_MAX} are accepted")));
     }
     let pairs = request.tagged_addresses.iter().map(|(name, address)| {
-        Ok::<_, InvalidRequest>((text("TaggedAddresses", name, 128)?, text("TaggedAddresses", address, 512)?))
+        Ok::<_, InvalidRequest>((
+            text("TaggedAddresses", name, META_KEY_MAX)?,
+            text("TaggedAddresses", address, ADDRESS_MAX)?,
+        ))
     });
     Ok(pairs.collect::<Result<Vec<_>, _>>()?.into_iter().collect())
 }
@@ -163,10 +168,10 @@ pub(crate) fn new_check(request: CatalogCheckRequest, node: &NodeName) -> Result
         check: Check {
             node: node.clone(),
             id,
-            name: text("check Name", &request.name, 512)?,
+            name: text("check Name", &request.name, NAME_MAX)?,
             status,
-            notes: text("check Notes", &request.notes, 64 * 1024)?,
-            output: text("check Output", &request.output, 64 * 1024)?,
+            notes: text("check Notes", &request.notes, TEXT_MAX)?,
+            output: text("check Output", &request.output, TEXT_MAX)?,
             instance,
             service: ServiceName::none(),
             service_tags: callboard_proto::text::Tags::default(),
@@ -206,7 +211,7 @@ fn definition(value: Option<serde_json::Value>) -> Result<Definition, Failure> {
         true => Some(Box::new(request.definition()?)),
         false => None,
     };
-    Ok((definition, kind, text("check Definition", &body, 64 * 1024)?))
+    Ok((definition, kind, text("check Definition", &body, TEXT_MAX)?))
 }
 
 async fn deregister(call: &mut Call<'_>) -> Result<Response, Failure> {
