@@ -49,7 +49,7 @@ fn servers_of_two_clusters_refuse_each_other_and_both_say_why() {
     let refused = two.http.put(&format!("/v1/agent/join/{}", gossip(&one)), b"");
     assert_eq!(refused.status, 500, "the clusters merge; did both have an id: {}", known.is_some());
     assert!(refused.text().contains("belongs to the cluster"), "{}", refused.text());
-    assert!(one.process.stderr().contains("belongs to the cluster"), "{}", one.process.stderr());
+    wait::until_true("the reason in the log", LONG, || one.process.stderr().contains("belongs to the cluster"));
     assert_eq!((one.members().len(), two.members().len()), (1, 1));
     // A client agent joins, and learns the id.
     let agent = Member::start("agent", dir.path(), &[]);

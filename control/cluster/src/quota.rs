@@ -96,7 +96,7 @@ impl Quota {
         match level {
             Level::Normal => info!(bytes, quota, "the registry is well below its quota again"),
             Level::NearlyFull => {
-                warn!(bytes, quota, "the registry is near its quota; delete data or raise limits.registry_max_size")
+                warn!(bytes, quota, "the registry is near its quota; delete data or raise limits.registry_max_size");
             }
             Level::Full => error!(bytes, quota, "the registry has reached its quota; refusing writes that add data"),
         }

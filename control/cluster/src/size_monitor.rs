@@ -36,7 +36,7 @@ async fn discard_restore(cluster: &Cluster) {
     match cluster.propose_as_leader(&steps.map(Command::Restore)).await {
         Ok(()) => warn!("discarded the pieces of an interrupted restore"),
         Err(error) => {
-            warn!(error = &error as &dyn std::error::Error, "discarding an interrupted restore failed; retrying")
+            warn!(error = &error as &dyn std::error::Error, "discarding an interrupted restore failed; retrying");
         }
     }
 }

@@ -67,7 +67,7 @@ impl Spool for FileSpool {
         match written {
             Ok(Some(stored)) => return Arc::new(stored),
             Err(error) if !is_logged => {
-                warn!(error = &error as &dyn std::error::Error, "spooling a restore failed; keeping it in memory")
+                warn!(error = &error as &dyn std::error::Error, "spooling a restore failed; keeping it in memory");
             }
             Ok(None) | Err(_) => {}
         }

@@ -28,6 +28,7 @@ pub(crate) async fn answer(
     }
     let acl = [AclTopic::Tokens, AclTopic::Policies, AclTopic::Roles].map(Topic::Acl);
     let mut leadership = cluster.forwarder.raft.subscribe_leadership();
+    let generation = cluster.registry().restore_generation();
     let mut nodes = BTreeSet::from([node.folded()]);
     loop {
         let topics: Vec<_> = nodes.iter().cloned().map(Topic::Node).chain(acl.clone()).collect();
@@ -41,13 +42,15 @@ pub(crate) async fn answer(
         // 0 stands for no excerpt. A new term may have another history, with other rows at the same indexes.
         let digest = changes.digest().wrapping_add(status.term).max(1);
         let now = Seen { log_index: status.applied, digest, term: status.term, leader };
-        let is_news = (digest, now.term, leader) != (seen.digest, seen.term, seen.leader);
+        // A restore, too, can bring other rows with the same indexes.
+        let is_restored = registry.restore_generation() != generation;
+        let is_news = is_restored || (digest, now.term, leader) != (seen.digest, seen.term, seen.leader);
         if is_news || Instant::now() >= deadline {
             let voter = |peer: &Peer| InitialVoter { id: peer.id, address: cluster.address_of(peer) };
             let voters = status.voters.iter().map(voter).collect();
             let (rows, changes) = match version {
-                _ if digest == seen.digest => (None, None),
-                Some(_) if now.term == seen.term => (None, Some(changes)),
+                _ if digest == seen.digest && !is_restored => (None, None),
+                Some(_) if now.term == seen.term && !is_restored => (None, Some(changes)),
                 _ => (Some(encode(&registry.excerpt(node, &tokens))), None),
             };
             return Ok(encode(&ExcerptResponse { seen: now, voters, silence, rows, changes }));

@@ -83,7 +83,7 @@ impl Exec {
         let stop = stop.clone();
         jobs.spawn(async move {
             info!(session = store.session(), "running a remote command");
-            match run(&store, job, &stop).await {
+            match Box::pin(run(&store, job, &stop)).await {
                 Ok(code) => info!(session = store.session(), code, "remote command exited"),
                 Err(error) => {
                     let error = &error as &dyn std::error::Error;
