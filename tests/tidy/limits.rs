@@ -3,12 +3,22 @@
 use std::collections::BTreeMap;
 
 use callboard_tests::binaries::workspace;
-use syn::{BinOp, Expr, ExprLit, Item, ItemConst, Lit, Type};
+use syn::visit::Visit;
+use syn::{BinOp, Expr, ExprLit, ItemConst, Lit, Type};
 
 use crate::sources::sources;
 
 const UNITS: [(&str, u64); 8] =
     [("", 1), ("bytes", 1), ("KiB", 1 << 10), ("MiB", 1 << 20), ("GiB", 1 << 30), ("s", 1), ("min", 60), ("h", 3600)];
+
+/// Collects constants, also those inside functions.
+struct Constants(Vec<ItemConst>);
+
+impl Visit<'_> for Constants {
+    fn visit_item_const(&mut self, constant: &ItemConst) {
+        self.0.push(constant.clone());
+    }
+}
 
 /// The constants of the control node, by `path#NAME`.
 fn constants() -> BTreeMap<String, ItemConst> {
@@ -16,11 +26,9 @@ fn constants() -> BTreeMap<String, ItemConst> {
     for (path, text) in sources("rs") {
         let is_product = (path.starts_with("proto/") || path.starts_with("control/")) && !path.contains("simulator");
         if is_product && path.contains("/src/") && text.contains("const ") {
-            for item in syn::parse_file(&text).expect("the source is valid").items {
-                if let Item::Const(constant) = item {
-                    all.insert(format!("{path}#{}", constant.ident), constant);
-                }
-            }
+            let mut found = Constants(Vec::new());
+            found.visit_file(&syn::parse_file(&text).expect("the source is valid"));
+            all.extend(found.0.into_iter().map(|constant| (format!("{path}#{}", constant.ident), constant)));
         }
     }
     all
