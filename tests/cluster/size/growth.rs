@@ -22,6 +22,12 @@ fn a_key_does_not_cost_its_streamed_prefix() {
 }
 
 #[test]
+#[ignore = "slow: cargo verify"]
+fn a_check_does_not_cost_the_other_services_of_its_agent() {
+    assert_cost_stays(Change::AgentCheck, 300);
+}
+
+#[test]
 fn an_intention_does_not_cost_the_others() {
     assert_cost_stays(Change::Intention, 1_500);
 }

@@ -8,7 +8,7 @@ use callboard_cluster::identity::CONSUL_SERVICE;
 use callboard_proto::api::check::NewCheck;
 use callboard_proto::check::{CheckOwner, SERF_HEALTH};
 use callboard_proto::{Check, CheckId, Index, Instance, InstanceId, Node, NodeName};
-use callboard_registry::{Command, Missing, NodeUpdate, Prune, Registration, Registry};
+use callboard_registry::{Command, Missing, NodeUpdate, Prune, Registration, Registry, RowChange};
 
 use super::adopt::{registered_on, registers_itself};
 use super::attempt::Attempt;
@@ -21,6 +21,8 @@ use super::row_addresses::RowAddresses;
 pub(super) struct Entries {
     node: NodeName,
     by_key: BTreeMap<Key, Entry>,
+    /// The entries that were written since the last comparison, which may have seen their rows already.
+    written: BTreeSet<Key>,
 }
 
 impl Entries {
@@ -32,7 +34,7 @@ impl Entries {
                 Arc::make_mut(check).node = node.clone();
             }
         }
-        Entries { node, by_key }
+        Entries { node, by_key, written: BTreeSet::new() }
     }
 
     pub(super) fn get(&self, key: &Key) -> Option<&Entry> {
@@ -128,6 +130,7 @@ impl Entries {
             }
             self.by_key.extend(entry.map(|entry| (key.clone(), entry)));
         }
+        self.written.extend(changed.iter().cloned());
         changed
     }
 
@@ -141,6 +144,7 @@ impl Entries {
         };
         let key = place.key().clone();
         place.insert(Entry::Registered(rows));
+        self.written.insert(key.clone());
         Some(key)
     }
 
@@ -177,16 +181,44 @@ impl Entries {
     /// The commands that bring the registry in line, by entry. `node` is the row of this node.
     pub(super) fn missing_in(&self, registry: &Registry, node: impl Fn() -> Node) -> Vec<(Key, Vec<Command>)> {
         let rows = RowAddresses::on(registry, &self.node);
-        let commands = |(key, entry): (&Key, &Entry)| {
-            let commands = match entry {
-                Entry::Registered(registered) if rows.contains_all_of(registered) => Vec::new(),
+        let is_there =
+            |entry: &Entry| matches!(entry, Entry::Registered(registered) if rows.contains_all_of(registered));
+        self.missing_of(self.by_key.iter().filter(|(_, entry)| !is_there(entry)).map(|(key, _)| key), registry, node)
+    }
+
+    /// As [`Self::missing_in`], for some entries.
+    pub(super) fn missing_of<'a>(
+        &self,
+        keys: impl IntoIterator<Item = &'a Key>,
+        registry: &Registry,
+        node: impl Fn() -> Node,
+    ) -> Vec<(Key, Vec<Command>)> {
+        let commands = |key: &Key| {
+            let commands = match self.by_key.get(key)? {
                 Entry::Registered(registered) => self.register(registered, registry, &node),
                 Entry::Deregistered(_) if self.is_in(key, registry) => vec![self.deregister(key)],
                 Entry::Deregistered(_) => Vec::new(),
             };
             (!commands.is_empty()).then(|| (key.clone(), commands))
         };
-        self.by_key.iter().filter_map(commands).collect()
+        keys.into_iter().filter_map(commands).collect()
+    }
+
+    pub(super) fn take_written(&mut self) -> BTreeSet<Key> {
+        std::mem::take(&mut self.written)
+    }
+
+    pub(super) fn keys(&self) -> BTreeSet<Key> {
+        self.by_key.keys().cloned().collect()
+    }
+
+    /// The keys of the entries whose rows may differ between two states of the registry.
+    pub(super) fn keys_changed(&self, before: &Registry, now: &Registry) -> BTreeSet<Key> {
+        let own = self.node.folded();
+        let instances = now.instances_since(before).filter(|(node, _)| **node == own);
+        let checks = now.checks_since(before).map(changed_row).filter(|check| check.node.folded() == own);
+        let checks = checks.flat_map(|check| [Key::Service(check.instance.clone()), Key::Check(check.id.clone())]);
+        instances.map(|(_, change)| Key::Service(changed_row(change).id.clone())).chain(checks).collect()
     }
 
     fn register(&self, ours: &Registered, registry: &Registry, node: &impl Fn() -> Node) -> Vec<Command> {
@@ -278,11 +310,10 @@ impl Entries {
 
     /// Adopts the values for which the registry is authoritative: the status of checks, and tags that others may
     /// change. Returns the keys of changed entries.
-    pub(super) fn follow(&mut self, registry: &Registry) -> Vec<Key> {
-        let (rows, mut changed) = (RowAddresses::on(registry, &self.node), Vec::new());
-        for (key, entry) in &mut self.by_key {
-            if let Entry::Registered(ours) = entry
-                && !rows.contains_all_of(ours)
+    pub(super) fn follow(&mut self, keys: &BTreeSet<Key>, registry: &Registry) -> Vec<Key> {
+        let mut changed = Vec::new();
+        for key in keys {
+            if let Some(Entry::Registered(ours)) = self.by_key.get_mut(key)
                 && ours.follow(&self.node, registry)
             {
                 changed.push(key.clone());
@@ -443,6 +474,11 @@ impl Registered {
         }
         changed
     }
+}
+
+fn changed_row<T>(change: RowChange<'_, T>) -> &T {
+    let (RowChange::Added(row) | RowChange::Updated { after: row, .. } | RowChange::Removed(row)) = change;
+    row
 }
 
 fn same_status(ours: &Check, theirs: &Check) -> bool {

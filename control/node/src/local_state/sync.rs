@@ -1,7 +1,7 @@
 //! Keeps the registry in line with the local state: writes what is missing or different, and removes what was
 //! deregistered. A full sync also removes what this agent does not know, except for what applications keep registered.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -14,6 +14,7 @@ use callboard_registry::{Command, Registry, Topic};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, info, warn};
 
+use super::entries::Entries;
 use super::entry::{Entry, Key, Writer};
 use super::full_sync::FullSync;
 use super::handle::{LocalState, is_final};
@@ -25,7 +26,7 @@ const LEAVING: Duration = Duration::from_secs(60);
 const RETRY: Duration = Duration::from_millis(250);
 /// The interval while the disk cannot be written.
 const STORE_RETRY: Duration = Duration::from_secs(1);
-/// How long changes of the registry are collected, and how much longer for each entry, because a round compares all.
+/// How long changes of the registry are collected, and how much longer for each entry, because a round may compare all.
 const COLLECT: Duration = Duration::from_millis(100);
 const COLLECT_PER_ENTRY: Duration = Duration::from_micros(100);
 /// The first and the longest pause after the leader refused an entry.
@@ -40,6 +41,7 @@ pub async fn run(local: LocalState, stop: CancellationToken) {
     let mut sync = Sync {
         local: local.clone(),
         current: false,
+        compared: None,
         full: FullSync::new(Instant::now()),
         refused: HashMap::new(),
         kept: HashSet::new(),
@@ -68,11 +70,13 @@ struct Sync {
     local: LocalState,
     /// Whether the registry on this node has caught up with the leader since the start.
     current: bool,
+    /// The registry at the last comparison; `None` if the next one has to cover all entries.
+    compared: Option<Arc<Registry>>,
     full: FullSync,
     refused: HashMap<Key, Refused>,
     /// Entries that this agent does not know and may not remove.
     kept: HashSet<Key>,
-    reaps: HashMap<CheckId, Reap>,
+    reaps: HashMap<Key, HashMap<CheckId, Reap>>,
 }
 
 /// An entry that the leader refused.
@@ -94,6 +98,7 @@ impl Sync {
         let servers = members.iter().filter(|member| member.is_up() && member.info.is_server());
         self.full.see_servers(servers.map(|member| member.info.raft_id).collect(), Instant::now(), fastrand::f64());
         let full = self.full.due() <= Instant::now();
+        self.compared.take_if(|_| full);
         let registry = cluster.registry();
         let removes = {
             let entries = local.shared.entries.lock();
@@ -119,7 +124,7 @@ impl Sync {
         if let Err(error) = local.complete(&view.registry).await {
             warn!(error = &error as &dyn std::error::Error, "could not store the entries adopted from the registry");
         }
-        self.current = true;
+        (self.current, self.compared) = (true, None);
         self.forget_reaped(&view.registry).await;
         let gone = local.shared.entries.lock().forget_gone(&view.registry);
         self.store(gone).await;
@@ -186,14 +191,19 @@ impl Sync {
 
     /// Adopts changes from the registry. Returns the writes that the registry lacks and that are due.
     async fn compare(&mut self, registry: impl Fn() -> Arc<Registry>) -> Vec<(Key, Writer, Vec<Command>)> {
-        self.note_critical(&registry());
-        let shared = &self.local.shared;
+        let shared = self.local.shared.clone();
         let (changed, missing) = {
             let mut entries = shared.entries.lock();
             // Within the lock: an earlier state would seem to lack the entries that were recorded since.
-            let registry = &*registry();
-            let changed = entries.follow(registry);
-            let missing = entries.missing_in(registry, || shared.identity.node());
+            let registry = &registry();
+            let mut keys = match self.compared.replace(registry.clone()) {
+                Some(before) if !shared.ahead.load(Ordering::Acquire) => entries.keys_changed(&before, registry),
+                _ => entries.keys().into_iter().chain(self.reaps.keys().cloned()).collect(),
+            };
+            keys.extend(entries.take_written());
+            self.note_critical(&entries, &keys, registry);
+            let changed = entries.follow(&keys, registry);
+            let missing = entries.missing_of(&keys, registry, || shared.identity.node());
             shared.ahead.store(!missing.is_empty(), Ordering::Release);
             let missing: Vec<_> = missing
                 .into_iter()
@@ -235,20 +245,23 @@ impl Sync {
     }
 
     /// Notes since when checks are critical that deregister their service after a while.
-    fn note_critical(&mut self, registry: &Registry) {
-        let (now, mut limited) = (Instant::now(), HashSet::new());
-        let entries = self.local.shared.entries.lock();
-        for check in entries.registered().flat_map(|(_, registered)| &registered.checks) {
-            let Some(after) = check.definition.as_deref().and_then(|definition| definition.reap_after) else {
-                continue;
-            };
-            limited.insert(&check.id);
-            if let Some(row) = registry.check(&check.node, check.id.as_str()) {
-                let reap = self.reaps.entry(check.id.clone()).or_insert_with(|| Reap::new(after, row.status, now));
-                reap.note(row.status, now);
+    fn note_critical(&mut self, entries: &Entries, keys: &BTreeSet<Key>, registry: &Registry) {
+        let now = Instant::now();
+        for key in keys {
+            let mut before = self.reaps.remove(key).unwrap_or_default();
+            let Some(Entry::Registered(registered)) = entries.get(key) else { continue };
+            let reaps = registered.checks.iter().filter_map(|check| {
+                let (after, mut reap) = (check.definition.as_deref()?.reap_after?, before.remove(&check.id));
+                if let Some(row) = registry.check(&check.node, check.id.as_str()) {
+                    reap.get_or_insert_with(|| Reap::new(after, row.status, now)).note(row.status, now);
+                }
+                Some((check.id.clone(), reap?))
+            });
+            let reaps: HashMap<_, _> = reaps.collect();
+            if !reaps.is_empty() {
+                self.reaps.insert(key.clone(), reaps);
             }
         }
-        self.reaps.retain(|id, _| limited.contains(id));
     }
 
     /// Forgets services that the leader deregistered because they stayed critical.
@@ -263,8 +276,7 @@ impl Sync {
                 if registry.instance(node, instance.id.as_str()).is_some() {
                     continue;
                 }
-                let reaps = registered.checks.iter().filter_map(|check| self.reaps.remove(&check.id));
-                if reaps.filter(|reap| reap.is_due(late)).count() > 0 {
+                if self.reaps.remove(key).unwrap_or_default().values().any(|reap| reap.is_due(late)) {
                     info!(instance = %instance.id, "forgetting a service that was deregistered because it stayed critical");
                     reaped.push(key.clone());
                 }

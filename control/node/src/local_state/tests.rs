@@ -168,7 +168,7 @@ impl Host {
     fn sync(&mut self) {
         for _ in 0..4 {
             self.entries.forget_gone(&self.registry);
-            self.entries.follow(&self.registry);
+            self.entries.follow(&self.entries.keys(), &self.registry);
             for command in self.entries.missing_in(&self.registry, node).into_iter().flat_map(|(_, commands)| commands)
             {
                 apply(&mut self.registry, command);
