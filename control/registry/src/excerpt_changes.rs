@@ -121,6 +121,12 @@ impl Registry {
             }
         }
         let mut indexes = (self.table_indexes.services, self.table_indexes.checks);
+        let mut touched: Vec<_> = changes.instances.iter().map(|(_, row)| row.service.folded()).collect();
+        touched.extend(changes.checks.iter().map(|row| row.service.folded()));
+        // The health of every service includes its node and the checks of that node.
+        if next.nodes != self.nodes || changes.checks.iter().any(|row| row.instance.is_none()) {
+            touched.extend(next.services.keys().cloned());
+        }
         for (node, row) in changes.instances {
             indexes.0 = indexes.0.max(row.modified);
             next.put_instance_row((node, row.id.clone()), row);
@@ -134,6 +140,11 @@ impl Registry {
         }
         (next.table_indexes.services, next.table_indexes.checks) = indexes;
         next.index = next.index.max(self.index).max(indexes.0).max(indexes.1);
+        for name in touched {
+            if let Some(service) = next.services.get_mut(&name) {
+                service.touch(next.index, None);
+            }
+        }
         let hashes = next.instances.values().map(|row| instance_hash(row));
         let checksum = hashes.chain(next.checks.values().map(|row| check_hash(row))).fold(0, u64::wrapping_add);
         (checksum == changes.checksum).then_some(next)
