@@ -23,13 +23,14 @@ use tracing::{debug, warn};
 use super::read_failures::ReadFailures;
 use super::session_lease::{Renewal, SessionLease};
 use crate::error::{Error, chain};
-use crate::registry::{HeldPresence, KvPut, RegistryHandle};
+use crate::registry::{Api, HeldPresence, KvPut, RegistryHandle};
+use crate::retry::Backoff;
 use crate::watch::{BlockingQuery, QueryLoop, Update, leader_only};
 
 /// How often the task tries to end the session in the registry.
 const END_ATTEMPTS: usize = 2;
 /// The pause after the registry could not be told of a presence. It waits 400 ms before it ends the session.
-const PRESENCE_RETRY: Duration = Duration::from_millis(150);
+const PRESENCE_RETRY: Backoff = Backoff { base: Duration::from_millis(50), max: Duration::from_secs(2) };
 
 /// Settings of a [`Session`].
 #[derive(Debug, Clone)]
@@ -230,6 +231,11 @@ impl Shared {
         self.lease.lock().deadline()
     }
 
+    /// Splits the timeout across servers, so that one that hangs leaves time for the others.
+    fn renewal_timeout(&self, api: &Api) -> Duration {
+        self.lease.lock().timeout() / u32::try_from(api.transport.servers().len()).unwrap_or(u32::MAX)
+    }
+
     /// Reports a loss. The first reason stays.
     fn report(&self, lost: Lost) {
         self.lost.send_if_modified(|known| known.replace(known.unwrap_or(lost)).is_none());
@@ -280,21 +286,23 @@ async fn until_taken<T>(
 /// Tells the registry at once when a presence was opened or has ended, also while the application's runtime is busy.
 /// This does not extend the lease: a holder whose runtime is stuck still loses its session.
 async fn follow_presence(mut presence: HeldPresence, shared: Arc<Shared>) {
-    let mut told = None;
-    while let Ok(id) = presence.id.wait_for(|id| *id != told).await.map(|id| *id) {
-        let timeout = shared.lease.lock().timeout();
+    let (mut told, mut failures) = (None, 0);
+    // A renewal that failed may have taken effect, so another one follows whatever the presence is by then.
+    while let Ok(id) = presence.id.wait_for(|id| failures > 0 || *id != told).await.map(|id| *id) {
+        let timeout = shared.renewal_timeout(&presence.api);
         if Instant::now() >= shared.deadline() {
             return;
         }
         match presence.api.session_renew(&shared.id, id, timeout).await {
-            Ok(_) => told = id,
+            Ok(_) => (told, failures) = (id, 0),
             Err(error) => {
                 debug!(
                     session = shared.id,
                     error = chain(&error),
                     "could not name the presence of a session; retrying"
                 );
-                tokio::time::sleep(PRESENCE_RETRY).await;
+                failures += 1;
+                tokio::time::sleep(PRESENCE_RETRY.delay(failures, fastrand::u32(..))).await;
             }
         }
     }
@@ -343,20 +351,18 @@ impl SessionTask {
     /// Renews the session until it is lost.
     async fn renew(&self) -> Lost {
         loop {
-            let (at, deadline, timeout) = {
+            let (at, deadline) = {
                 let lease = self.shared.lease.lock();
-                (lease.renew_at(), lease.deadline(), lease.timeout())
+                (lease.renew_at(), lease.deadline())
             };
             tokio::time::sleep_until(at).await;
             let sent = Instant::now();
             if sent >= deadline {
                 return Lost::Expired;
             }
-            // Split the timeout across servers, so that one that hangs leaves time for the others.
             let api = self.registry.api();
-            let servers = u32::try_from(api.transport.servers().len()).unwrap_or(u32::MAX);
             let presence = self.presence.as_ref().and_then(|presence| *presence.id.borrow());
-            let renewal = match api.session_renew(&self.shared.id, presence, timeout / servers).await {
+            let renewal = match api.session_renew(&self.shared.id, presence, self.shared.renewal_timeout(api)).await {
                 Ok(Some(_)) => Renewal::Done,
                 Ok(None) => return Lost::Ended,
                 Err(error) => {
