@@ -21,6 +21,7 @@ pub mod error;
 #[cfg(test)]
 mod generated_page;
 pub mod server;
+pub mod snapshot;
 
 pub use callboard_api::console;
 #[doc = include_str!("../docs/access-control.md")]
@@ -33,7 +34,7 @@ pub use callboard_node::{
     change_log, check, config_services, connect, dns, event, exec, local_state, log_stream, session, telemetry,
     watch_handler,
 };
-pub use callboard_registry::{prepared_query as query, snapshot};
+pub use callboard_registry::prepared_query as query;
 pub use error::Error;
 pub use server::{listen, reload};
 pub use {callboard_api as http, callboard_cluster as cluster, callboard_registry as registry, callboard_xds as xds};

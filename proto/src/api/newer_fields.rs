@@ -11,14 +11,7 @@ const TENANCY: [&str; 5] =
     ["Namespace", "Partition", "SourcePartition", "DestinationPartition", "DestinationNamespace"];
 
 /// The request types that can name the row of a peer, which must not be mistaken for the local row of that name.
-const OF_PEERS: [&str; 6] = [
-    "CatalogCheckRequest",
-    "CatalogServiceRequest",
-    "DeregisterRequest",
-    "RegisterRequest",
-    "ServiceRequest",
-    "TxnNode",
-];
+const OF_PEERS: [&str; 3] = ["CatalogServiceRequest", "DeregisterRequest", "ServiceRequest"];
 
 /// Returns whether two spellings name the same field.
 pub(crate) fn is_same_field(one: &str, other: &str) -> bool {

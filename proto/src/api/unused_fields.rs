@@ -11,9 +11,12 @@ const INDEXES: &[&str] = &["CreateIndex", "ModifyIndex"];
 pub(super) fn contains(structure: &str, name: &str) -> bool {
     let lists: &[&[&str]] = match structure {
         "DeregisterRequest" => &[&["Address", "Token"]],
-        "RegisterRequest" | "TxnNode" | "QueryDefinition" => &[INDEXES],
+        "RegisterRequest" | "TxnNode" => &[INDEXES, &["PeerName"]],
+        "QueryDefinition" => &[INDEXES],
         "CatalogServiceRequest" => &[INDEXES, &["AI", "ContentHash", "Datacenter", "ProxyDestination", "Slot"]],
-        "CatalogCheckRequest" => &[INDEXES, &["ExposedPort", "Interval", "ServiceName", "ServiceTags", "Timeout"]],
+        "CatalogCheckRequest" => {
+            &[INDEXES, &["ExposedPort", "Interval", "PeerName", "ServiceName", "ServiceTags", "Timeout"]]
+        }
         "CheckRequest" => &[&[
             "DeregisterCriticalServiceAfterDuration",
             "IntervalDuration",
