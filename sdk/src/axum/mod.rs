@@ -2,8 +2,9 @@
 //!
 //! [`serve`] starts to serve, registers the bound address, serves `/live` and `/ready`, and counts requests in flight.
 //! At the end the instance becomes critical while it still serves, callers are asked to close their connections, the
-//! server stops accepting, requests in flight finish, and the instance is deregistered.
+//! server stops accepting, requests in flight finish, and the instance is deregistered. `tonic::serve` shares all of this.
 
+mod accept;
 mod probes;
 mod serve;
 

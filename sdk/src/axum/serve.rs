@@ -6,12 +6,14 @@ use std::sync::{Arc, OnceLock};
 
 use axum::Router;
 use tokio::net::TcpListener;
-use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
+use tokio_util::sync::{CancellationToken, DropGuard};
 
+use super::accept::{Acceptor, acceptor};
 use super::probes::Probes;
+use crate::call::InboundLayer;
 use crate::client::Client;
-use crate::error::Error;
+use crate::error::{Cause, Error};
 use crate::load::{LoadReporter, ReportLoadLayer, Responder};
 use crate::registration::{Drain, Drained, InFlight, Registered, Service};
 use crate::tower::FlightLayer;
@@ -19,6 +21,9 @@ use crate::tower::FlightLayer;
 /// Describes a server. Nothing runs before it is registered and started. Besides the router it responds to the load
 /// probes of callers, on a free UDP port of the same address, and reports its load with each response: see
 /// [`crate::load`].
+///
+/// Handlers can extract `ConnectInfo<SocketAddr>`. Their calls inherit the deadline and the trace context of the
+/// request: see [`InboundLayer`].
 ///
 /// ```no_run
 /// use axum::Router;
@@ -40,29 +45,51 @@ use crate::tower::FlightLayer;
 /// # }
 /// ```
 pub fn serve(listener: TcpListener, router: Router) -> Serve {
-    let probes = Some(("/live".to_owned(), "/ready".to_owned()));
-    Serve { listener, router, probes, drain: Drain::default() }
+    let serve = Serve::new(listener, router, |acceptor, router, stop| async move {
+        let server = axum::serve(acceptor, router.into_make_service_with_connect_info::<SocketAddr>());
+        Ok(server.with_graceful_shutdown(stop.cancelled_owned()).await?)
+    });
+    serve.probes("/live", "/ready")
 }
 
+/// Starts the task of axum's or tonic's server.
+type Spawn = Box<dyn FnOnce(Acceptor, Router, CancellationToken) -> JoinHandle<Result<(), Cause>> + Send + Sync>;
+
 /// A listener, a router and the drain settings.
-#[derive(Debug)]
 #[must_use = "nothing is served before it is registered and started"]
 pub struct Serve {
     listener: TcpListener,
     router: Router,
     probes: Option<(String, String)>,
     drain: Drain,
+    spawn: Spawn,
+}
+
+impl std::fmt::Debug for Serve {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Serve").field("listener", &self.listener).field("drain", &self.drain).finish_non_exhaustive()
+    }
 }
 
 impl Serve {
+    /// `run` accepts connections until the token is cancelled, and returns when the last one has ended.
+    pub(crate) fn new<F: Future<Output = Result<(), Cause>> + Send + 'static>(
+        listener: TcpListener,
+        router: Router,
+        run: impl FnOnce(Acceptor, Router, CancellationToken) -> F + Send + Sync + 'static,
+    ) -> Self {
+        let spawn = Box::new(|acceptor, router, stop| tokio::spawn(run(acceptor, router, stop)));
+        Self { listener, router, probes: None, drain: Drain::default(), spawn }
+    }
+
     /// Sets how the instance leaves.
     pub fn drain(mut self, drain: Drain) -> Self {
         self.drain = drain;
         self
     }
 
-    /// Sets the paths of the liveness and readiness probes, `/live` and `/ready` by default. The router must not have
-    /// them already, or the start panics as axum does.
+    /// Sets the paths of the liveness and readiness probes: by default `/live` and `/ready` with axum, and none with
+    /// tonic. The router must not have them already, or the start panics as axum does.
     pub fn probes(mut self, live: &str, ready: &str) -> Self {
         self.probes = Some((live.to_owned(), ready.to_owned()));
         self
@@ -124,7 +151,7 @@ impl Registering {
     }
 
     async fn launch(self) -> Result<(Server, Client, Service), Error> {
-        let Self { serve: Serve { listener, router, probes: paths, drain }, client, mut service } = self;
+        let Self { serve: Serve { listener, router, probes: paths, drain, spawn }, client, mut service } = self;
         let address = listener
             .local_addr()
             .map_err(|error| Error::Config { setting: "listener", reason: format!("no local address: {error}") })?;
@@ -140,16 +167,14 @@ impl Registering {
                 Err(error) => tracing::warn!(%error, "could not open a port for load probes; serving without them"),
             }
         }
-        let mut router = router.layer(probes.flight.clone()).layer(ReportLoadLayer::new(reporter));
+        let mut router =
+            router.layer(probes.flight.clone()).layer(InboundLayer::new()).layer(ReportLoadLayer::new(reporter));
         if let Some((live, ready)) = paths {
             router = probes.clone().add(router, &live, &ready);
         }
-        let (stop, stopped) = oneshot::channel::<()>();
-        let server = axum::serve(listener, router).with_graceful_shutdown(async {
-            // A dropped sender stops the server as well.
-            let _ = stopped.await;
-        });
-        let task = tokio::spawn(server.into_future());
+        let stop = CancellationToken::new();
+        let task = spawn(acceptor(listener), router, stop.clone());
+        let stop = stop.drop_guard();
         Ok((
             Server { address, in_flight: in_flight.clone(), probes, drain, stop, task, _responder: responder },
             client,
@@ -164,8 +189,8 @@ struct Server {
     in_flight: InFlight,
     probes: Probes,
     drain: Drain,
-    stop: oneshot::Sender<()>,
-    task: JoinHandle<std::io::Result<()>>,
+    stop: DropGuard,
+    task: JoinHandle<Result<(), Cause>>,
     _responder: Option<Responder>,
 }
 
@@ -178,9 +203,9 @@ impl Server {
 
     /// Stops accepting, and returns when the last connection and the last counted request have ended.
     async fn finish(self) {
-        let _ = self.stop.send(());
+        drop(self.stop);
         if let Ok(Err(error)) = self.task.await {
-            tracing::warn!(error = &error as &dyn std::error::Error, "server ended with an error");
+            tracing::warn!(error = &*error as &dyn std::error::Error, "server ended with an error");
         }
         self.in_flight.idle().await;
     }

@@ -13,6 +13,8 @@ mod metrics_facade;
 #[cfg(feature = "reqwest")]
 mod reqwest_client;
 #[cfg(feature = "tonic")]
+mod serve;
+#[cfg(feature = "tonic")]
 mod tonic_channel;
 #[cfg(feature = "tower")]
 mod tower_layers;

@@ -1,0 +1,69 @@
+//! A tonic server that registers and drains. Only the protocol is handled here; the rest is [`crate::axum`].
+
+use std::convert::Infallible;
+
+use axum::extract::ConnectInfo;
+use axum::serve::Listener;
+use bytes::Bytes;
+use futures_util::{TryFutureExt, stream};
+use http::{Request, Response};
+use tokio::net::TcpListener;
+use tonic::body::Body;
+use tonic::service::Routes;
+use tonic::transport::Server;
+use tonic::transport::server::TcpConnectInfo;
+use tower::util::MapRequestLayer;
+use tower_layer::Layer;
+use tower_service::Service;
+
+use crate::axum::Serve;
+use crate::error::Cause;
+
+/// Describes a gRPC server that registers, reports its load and drains as one of [`crate::axum::serve`] does.
+///
+/// `Request::remote_addr` works in handlers, and their calls inherit the deadline and the trace context of the request.
+///
+/// ```no_run
+/// use callboard::{Client, Service, signal};
+/// use tonic::service::Routes;
+///
+/// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+/// # let (_, users) = tonic_health::server::health_reporter();
+/// let listener = tokio::net::TcpListener::bind("0.0.0.0:0").await?;
+/// let drained = callboard::tonic::serve(listener, Routes::new(users))
+///     .register(&Client::from_env()?, Service::new("users"))
+///     .run_until_drained(signal::shutdown())
+///     .await?;
+/// # Ok(())
+/// # }
+/// ```
+pub fn serve(listener: TcpListener, routes: Routes) -> Serve {
+    serve_with(listener, routes, Server::builder())
+}
+
+/// Describes a server as [`serve`] does, with the settings and layers of tonic's builder. As always with a listener of
+/// the application, tonic ignores its TCP options; `TCP_NODELAY` is set. [`Serve::probes`] over HTTP/1.1 need
+/// `accept_http1`.
+pub fn serve_with<L, S, B>(listener: TcpListener, routes: Routes, server: Server<L>) -> Serve
+where
+    L: Layer<Routes, Service = S> + Send + Sync + 'static,
+    S: Service<Request<Body>, Response = Response<B>, Future: Send, Error: Into<Cause> + Send> + Clone + Send + 'static,
+    B: http_body::Body<Data = Bytes, Error: Into<Cause>> + Send + 'static,
+{
+    let router = routes.into_axum_router().layer(MapRequestLayer::new(add_connect_info));
+    Serve::new(listener, router, |acceptor, router, stop| {
+        let incoming = stream::unfold(acceptor, |mut acceptor| async move {
+            Some((Ok::<_, Infallible>(acceptor.accept().await.0), acceptor))
+        });
+        let routes = Routes::from(router).prepare();
+        server.serve_with_incoming_shutdown(routes, incoming, stop.cancelled_owned()).err_into()
+    })
+}
+
+/// Gives the caller's address to axum handlers among the routes.
+fn add_connect_info(mut request: axum::extract::Request) -> axum::extract::Request {
+    if let Some(address) = request.extensions().get().and_then(TcpConnectInfo::remote_addr) {
+        request.extensions_mut().insert(ConnectInfo(address));
+    }
+    request
+}

@@ -1,0 +1,81 @@
+//! What handlers get from `axum::serve` and `tonic::serve`, and the drain of a gRPC server.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use axum::Router;
+use axum::extract::ConnectInfo;
+use axum::routing::get;
+use callboard::balance::Policy;
+use callboard::call::TIMEOUT;
+use callboard::testing::Registry;
+use callboard::tonic::{Channel, Serve, Serving};
+use callboard::{Client, Drain, Service};
+use http::{HeaderMap, Request};
+use tokio::net::{TcpListener, TcpStream};
+use tonic::service::Routes;
+use tonic::service::interceptor::InterceptedService;
+use tonic::transport::Server;
+use tonic_health::ServingStatus;
+use tonic_health::pb::HealthCheckRequest;
+use tonic_health::pb::health_client::HealthClient;
+
+pub(crate) async fn listener() -> TcpListener {
+    TcpListener::bind("127.0.0.1:0").await.unwrap()
+}
+
+pub(crate) async fn start(client: &Client, name: &str, serve: Serve) -> Serving {
+    let drain = Drain { settle: Duration::ZERO, ..Drain::default() };
+    serve.drain(drain).register(client, Service::new(name)).start().await.unwrap()
+}
+
+#[tokio::test]
+async fn handlers_know_their_caller_and_pass_its_context_on() {
+    let registry = Registry::start();
+    let client = registry.client().unwrap();
+    let echo = get(|headers: HeaderMap| async move { headers[&TIMEOUT].to_str().unwrap().to_owned() });
+    let _echo = start(&client, "echo", callboard::axum::serve(listener().await, Router::new().route("/", echo))).await;
+    let echo = client.http::<String>("echo", Policy::default()).unwrap();
+    let handler = get(|ConnectInfo(caller): ConnectInfo<SocketAddr>| async move {
+        format!("{} {}", caller.ip(), echo.get("/").await.unwrap().into_body().text().await.unwrap())
+    });
+    let router = Router::new().route("/", handler);
+    let axum = callboard::axum::serve(listener().await, router.clone());
+    let tonic = callboard::tonic::serve_with(listener().await, router.into(), Server::builder().accept_http1(true));
+    for (name, serve) in [("axum", axum), ("tonic", tonic)] {
+        let _serving = start(&client, name, serve).await;
+        let request = Request::get("/").header(&TIMEOUT, 20_000).body(String::new()).unwrap();
+        let response = client.http(name, Policy::default()).unwrap().send(request).await.unwrap();
+        let text = response.into_body().text().await.unwrap();
+        let left: u32 = text.strip_prefix("127.0.0.1 ").expect(&text).parse().unwrap();
+        assert!(left <= 20_000, "{name}: {text}");
+    }
+}
+
+#[tokio::test]
+async fn a_grpc_server_registers_and_finishes_its_streams_before_it_leaves() {
+    let registry = Registry::start();
+    let client = registry.client().unwrap();
+    let (reporter, health) = tonic_health::server::health_reporter();
+    let health = InterceptedService::new(health, |request: tonic::Request<()>| {
+        assert!(request.remote_addr().unwrap().ip().is_loopback());
+        Ok(request)
+    });
+    let serving = start(&client, "users", callboard::tonic::serve(listener().await, Routes::new(health))).await;
+    let (address, id) = (serving.address(), serving.registered().id().to_owned());
+    let mut users = HealthClient::new(Channel::of(&client, "users", Policy::default()).unwrap());
+    let mut stream = users.watch(HealthCheckRequest::default()).await.unwrap().into_inner();
+    assert_eq!(stream.message().await.unwrap().unwrap().status, 1);
+    assert_eq!(serving.in_flight().count(), 1);
+
+    let draining = tokio::spawn(serving.drain());
+    while TcpStream::connect(address).await.is_ok() {
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+    reporter.set_service_status("", ServingStatus::NotServing).await;
+    assert_eq!(stream.message().await.unwrap().unwrap().status, 2);
+    assert!(registry.has(&id) && !draining.is_finished());
+    drop(stream);
+    let drained = draining.await.unwrap();
+    assert!(drained.finished && drained.deregistered && !registry.has(&id), "{drained:?}");
+}
