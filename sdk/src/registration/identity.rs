@@ -19,7 +19,7 @@ use crate::error::Error;
 use crate::registry::Api;
 
 /// The metadata key with the owner of a registration: its time and a random number, in hexadecimal digits.
-const OWNER_META: &str = "callboard-owner";
+pub(super) const OWNER_META: &str = "callboard-owner";
 /// How the output of a heartbeat check begins when no heartbeat arrived in time.
 const EXPIRED: &str = "TTL expired";
 

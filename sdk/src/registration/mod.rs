@@ -6,6 +6,7 @@
 //! runtime is stuck (`runtime_watchdog`). `identity` settles ID and address. [`Registered`] is the guard; [`InFlight`]
 //! counts and measures requests.
 
+mod attributes;
 mod environment;
 mod heartbeat_thread;
 mod identity;

@@ -26,6 +26,9 @@ use crate::registry::{Api, ApiResponse, Idempotency, decode, encode};
 /// How often deregistering is tried.
 const DEREGISTER_ATTEMPTS: u32 = 2;
 
+/// The wait after a failed attempt to send changed attributes, before up to as much again is added at random.
+const UPDATE_RETRY: Duration = Duration::from_secs(1);
+
 pub(super) struct Reconciler {
     api: Arc<Api>,
     service: Service,
@@ -40,6 +43,8 @@ pub(super) struct Reconciler {
     query_server: bool,
     // Another process has the ID; the instance is registered again under a new one.
     renamed: bool,
+    // When changed attributes are sent again after a failure.
+    update_at: Option<Instant>,
 }
 
 impl Reconciler {
@@ -54,7 +59,19 @@ impl Reconciler {
     ) -> Self {
         let heartbeat = service.ttl.map_or(api.request_timeout, |ttl| ttl / 2);
         let timeout = api.request_timeout.min(heartbeat).max(Duration::from_millis(500));
-        Self { api, service, identity, state, plan, observed, presence, timeout, query_server: false, renamed: false }
+        Self {
+            api,
+            service,
+            identity,
+            state,
+            plan,
+            observed,
+            presence,
+            timeout,
+            query_server: false,
+            renamed: false,
+            update_at: None,
+        }
     }
 
     /// Keeps the registration correct until the token is cancelled, then deregisters.
@@ -62,7 +79,14 @@ impl Reconciler {
         while !end.is_cancelled() {
             match self.plan.next(Instant::now()) {
                 Act::Rest(until) => {
+                    let update_due = async {
+                        self.state.attributes.unconfirmed().await;
+                        if let Some(at) = self.update_at {
+                            tokio::time::sleep_until(at).await;
+                        }
+                    };
                     tokio::select! {
+                        () = update_due, if self.plan.is_registered() => self.update().await,
                         () = tokio::time::sleep_until(until) => {}
                         () = self.state.wake.notified() => self.status_changed().await,
                         Some(()) = async { self.presence.as_mut()?.changed().await.ok() } => {
@@ -201,6 +225,39 @@ impl Reconciler {
             && !self.identity.is_abandoned(&self.api, &row).await
             && self.rename()
         {}
+        self.send_definition("/v1/agent/service/register?replace-existing-checks=true", status).await.map(|()| true)
+    }
+
+    /// Sends changed attributes. This is no act of the plan, because heartbeats must continue if it fails.
+    async fn update(&mut self) {
+        let retry = self.update_at.replace(Instant::now() + UPDATE_RETRY.mul_f64(1.0 + fastrand::f64()));
+        let result = match self.read_row().await {
+            Ok(Some(row)) if self.identity.is_foreign(&row, &self.service.request) => {
+                self.query_server = true;
+                return self.plan.doubt(Instant::now());
+            }
+            // Checks that others have added stay, maintenance mode among them.
+            Ok(_) => self.send_definition("/v1/agent/service/register", self.state.status().0).await,
+            Err(error) => Err(error),
+        };
+        match result {
+            Ok(()) => {
+                self.plan.told(Act::Audit, ActResult::Done, Instant::now(), 0);
+                self.plan.news();
+                self.state.standing.send_modify(|standing| standing.error = None);
+            }
+            Err(error) => {
+                if retry.is_none() {
+                    let (instance, error) = (self.state.instance(), chain(&error));
+                    warn!(instance, error, "could not change tags, metadata or weights; retrying");
+                }
+                self.state.standing.send_modify(|standing| standing.error = Some(Arc::new(error)));
+            }
+        }
+    }
+
+    /// Sends the whole registration with the latest attributes. Comparisons use them once they are accepted.
+    async fn send_definition(&mut self, path: &str, status: CheckStatus) -> Result<(), Error> {
         let extended = !self.service.has_limits() || self.api.transport.is_callboard(self.timeout).await;
         if !extended {
             warn!(
@@ -208,9 +265,13 @@ impl Reconciler {
                 "registered without the limits of its checks: the agent is not a Callboard control node"
             );
         }
-        let target = self.api.agent_target("/v1/agent/service/register?replace-existing-checks=true");
-        let body = encode("registering", &self.service.request(status, extended))?;
-        self.put(&target, body).await.map(|_| true)
+        let mut service = Box::new(self.service.clone());
+        let version = self.state.attributes.write_to(&mut service.request);
+        let body = encode("registering", &service.request(status, extended))?;
+        self.put(&self.api.agent_target(path), body).await?;
+        (self.service, self.update_at) = (*service, None);
+        self.state.attributes.confirm(version);
+        Ok(())
     }
 
     /// Continues under another ID, since another process has this one. Returns whether it did.

@@ -63,6 +63,7 @@ pub(crate) async fn register(context: RegistrationContext<'_>, service: Service)
 
 fn start(context: RegistrationContext<'_>, mut service: Service) -> Registered {
     service.add_start_time();
+    let identity = Identity::new(&mut service, context.node.is_some());
     let checks = std::mem::take(&mut service.probes);
     let state = Arc::new(RegistrationState::new(&service, &checks));
     let end = context.shutdown.child_token();
@@ -71,7 +72,6 @@ fn start(context: RegistrationContext<'_>, mut service: Service) -> Registered {
         let run = async move { check.run(|status, output| state.set_check(position, status, output)).await };
         context.tasks.spawn_until(&end, run);
     }
-    let identity = Identity::new(&mut service, context.node.is_some());
     let settings = PlanSettings { ttl: service.ttl, audit_every: context.audit_every, backoff: context.backoff };
     let observed = ObservedState::new(context.find_watch, context.node, context.silence_max);
     let stuck_after = service.ttl.map(|ttl| service.stuck_after.unwrap_or(ttl));

@@ -100,6 +100,65 @@ impl Registered {
         self.state.set_own(status, output.into());
     }
 
+    /// Replaces the tags. Like changes of metadata and weights, this is sent in the background until the registry has
+    /// it; the status, the checks and maintenance mode stay as they are.
+    ///
+    /// ```no_run
+    /// # async fn example(me: callboard::Registered) -> Result<(), callboard::Error> {
+    /// me.set_tags(["primary"])?;
+    /// me.set_weight(10)?;
+    /// me.synced().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// [`Error::Config`] for a value that the registry does not accept. Nothing is changed then.
+    pub fn set_tags(&self, tags: impl IntoIterator<Item = impl Into<String>>) -> Result<(), Error> {
+        let tags = tags.into_iter().map(Into::into).collect();
+        self.state.attributes.change("tags", |attributes| attributes.tags = tags)
+    }
+
+    /// Adds or replaces a metadata pair.
+    ///
+    /// # Errors
+    /// As [`Self::set_tags`].
+    pub fn set_meta(&self, key: impl Into<String>, value: impl Into<String>) -> Result<(), Error> {
+        self.state.attributes.change("meta", |attributes| drop(attributes.meta.insert(key.into(), value.into())))
+    }
+
+    /// Removes a metadata pair.
+    ///
+    /// # Errors
+    /// As [`Self::set_tags`].
+    pub fn remove_meta(&self, key: &str) -> Result<(), Error> {
+        self.state.attributes.change("meta", |attributes| drop(attributes.meta.remove(key)))
+    }
+
+    /// Sets the weight while the instance is passing, 1 to 65535.
+    ///
+    /// # Errors
+    /// As [`Self::set_tags`].
+    pub fn set_weight(&self, weight: u16) -> Result<(), Error> {
+        self.state.attributes.change("weight", |new| new.weights.get_or_insert_default().passing = weight.into())
+    }
+
+    /// Sets the weight while the instance is in status warning, 0 to 65535.
+    ///
+    /// # Errors
+    /// As [`Self::set_tags`].
+    pub fn set_warning_weight(&self, weight: u16) -> Result<(), Error> {
+        self.state.attributes.change("weight", |new| new.weights.get_or_insert_default().warning = weight.into())
+    }
+
+    /// Waits, without a time limit, until the control node has accepted the tags, metadata and weights set so far.
+    ///
+    /// # Errors
+    /// [`Error::Closed`] when the client was shut down.
+    pub async fn synced(&self) -> Result<(), Error> {
+        self.end.run_until_cancelled(self.state.attributes.confirmed()).await.ok_or(Error::Closed)
+    }
+
     /// Sets metrics that are sent with the next heartbeats, instead of those that [`Self::in_flight`] measures. Omitted
     /// metrics are taken from there, and the memory from the system.
     pub fn report(&self, figures: Figures) {

@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
+use super::attributes::DesiredAttributes;
 use super::in_flight::InFlight;
 use super::in_process_check::InProcessCheck;
 use super::service::Service;
@@ -59,6 +60,7 @@ pub(crate) struct RegistrationState {
     // The replacement IDs, each chosen because another process had the previous one.
     renamed: [OnceLock<String>; 2],
     health: Mutex<Health>,
+    pub(super) attributes: DesiredAttributes,
     /// Wakes the reconciler.
     pub(super) wake: Notify,
     pub(super) standing: watch::Sender<Standing>,
@@ -93,6 +95,7 @@ impl RegistrationState {
                 stuck: None,
                 figures: None,
             }),
+            attributes: DesiredAttributes::of(&service.request),
             wake: Notify::new(),
             standing: watch::Sender::new(Standing::new(Phase::Registering)),
             in_flight: service.in_flight.clone(),

@@ -88,3 +88,33 @@ fn maintenance_of_a_node_takes_its_instances_out_of_use() {
         until("the instance is passing", async || passing(client).await == 1).await;
     });
 }
+
+#[test]
+fn changed_attributes_leave_checks_and_maintenance_as_they_are() {
+    with_node(async |client, _| {
+        let disk = from_value(json!({"CheckID": "disk", "Name": "disk", "TTL": "1h"}), Unknown::Refuse).unwrap();
+        let me = client.register(callboard::Service::new("db").port(5432).check(disk)).await.unwrap();
+        me.set_status(CheckStatus::Warning, "lagging");
+        client.agent_check_update("disk", CheckStatus::Passing, "half full", None).await.unwrap();
+        client.agent_service_maintenance("db", true, "upgrade").await.unwrap();
+        let read = async || json!(client.health_service("db", false, &ReadOptions::default()).await.unwrap().value);
+        let checks = async || {
+            let checks = client.health_checks("db", &ReadOptions::default()).await.unwrap().value;
+            checks.iter().map(|check| (check.id.to_string(), check.status)).collect::<Vec<_>>()
+        };
+        let expected = [
+            ("_service_maintenance:db".to_owned(), CheckStatus::Critical),
+            ("disk".to_owned(), CheckStatus::Passing),
+            ("service:db".to_owned(), CheckStatus::Warning),
+        ];
+        until("the catalog has the checks", async || checks().await == expected).await;
+
+        me.set_tags(["primary"]).unwrap();
+        me.set_meta("version", "2").unwrap();
+        me.set_weight(9).unwrap();
+        until("the weight has changed", async || read().await[0]["Service"]["Weights"]["Passing"] == 9).await;
+        let service = &read().await[0]["Service"];
+        assert_eq!((&service["Tags"], &service["Meta"]["version"]), (&json!(["primary"]), &json!("2")));
+        assert_eq!(checks().await, expected);
+    });
+}
