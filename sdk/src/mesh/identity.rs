@@ -28,6 +28,19 @@ const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
 
 /// The identity of a service. Its certificate is renewed before it expires, without dropping a connection; clones share
 /// it. Created by [`crate::Client::mesh`].
+///
+/// ```no_run
+/// # async fn example(client: &callboard::Client) -> Result<(), Box<dyn std::error::Error>> {
+/// use callboard::balance::Policy;
+/// use callboard::call::HttpSettings;
+///
+/// let mesh = client.mesh("web").await?;
+/// let settings = HttpSettings::default().tls(mesh.calls_to("users")?);
+/// let users = client.service_with("users", Policy::default(), settings)?;
+/// println!("{}", users.get("/users/7").send().await?.text().await?);
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Clone)]
 pub struct Mesh {
     shared: Arc<Shared>,
@@ -100,9 +113,10 @@ impl Mesh {
         let provider = ring::default_provider();
         let builder = versions(provider.clone());
         let builder = builder.map_err(|error| Error::Config { setting: "tls", reason: error.to_string() })?;
-        let trusted = Arc::clone(&credentials);
+        // The handle keeps the certificate renewed for as long as calls use it.
+        let mesh = self.clone();
         let verifier = move |service: &str| {
-            let (credentials, provider) = (Arc::clone(&trusted), provider.clone());
+            let (credentials, provider) = (Arc::clone(&mesh.shared.credentials), provider.clone());
             Arc::new(PeerVerifier { credentials, expected: Some(service.to_owned()), provider }) as _
         };
         let config = builder.dangerous().with_custom_certificate_verifier(verifier(service));

@@ -1,14 +1,16 @@
-//! TLS with a service whose certificate has expired: each side refuses it, and says why.
+//! TLS with a service whose certificate has expired: each side refuses it, and says why, until it is renewed.
 #![cfg(feature = "tls")]
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use callboard::balance::Policy;
 use callboard::call::{HttpService, HttpSettings};
 use callboard::catalog::Catalog;
 use callboard::endpoint::Endpoint;
+use callboard::http::Tls;
 use callboard::mesh::Mesh;
 use callboard::{Client, Error};
 use http::{Request, Response};
@@ -17,24 +19,29 @@ use hyper_util::rt::TokioIo;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair, SanType, date_time_ymd};
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
+use tokio::sync::watch;
+
+/// An index, and the responses by path.
+type Answers = (u64, HashMap<String, Value>);
 
 const DOMAIN: &str = "11111111-2222-3333-4444-555555555555.consul";
 
-/// Serves these responses by path. Blocking queries wait forever, because the responses do not change.
-async fn registry(answers: HashMap<String, Value>) -> SocketAddr {
-    let (listener, answers) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), Arc::new(answers));
+/// Serves these responses by path. Blocking queries wait until the responses change.
+async fn registry(answers: watch::Receiver<Answers>) -> SocketAddr {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
-            let answers = Arc::clone(&answers);
+            let answers = answers.clone();
             let service = service_fn(move |request: Request<hyper::body::Incoming>| {
-                let answer = answers.get(request.uri().path()).map(Value::to_string);
+                let mut answers = answers.clone();
                 async move {
-                    if request.uri().query().is_some_and(|query| query.contains("index=")) {
-                        std::future::pending::<()>().await;
-                    }
+                    let query = request.uri().query().unwrap_or_default();
+                    let is_new = |(index, _): &Answers| !query.contains(&format!("index={index}"));
+                    let (index, answers) = answers.wait_for(is_new).await.unwrap().clone();
+                    let answer = answers.get(request.uri().path()).map(Value::to_string);
                     let status = if answer.is_some() { 200 } else { 404 };
-                    let response = Response::builder().status(status).header("X-Consul-Index", 1);
+                    let response = Response::builder().status(status).header("X-Consul-Index", index);
                     response.body(answer.unwrap_or_default())
                 }
             });
@@ -57,24 +64,24 @@ fn leaf(authority: &CertifiedIssuer<'_, KeyPair>, service: &str, year: i32) -> (
     (format!("/v1/agent/connect/ca/leaf/{service}"), leaf)
 }
 
-/// Calls a service. Returns the errors of the caller and of the server.
-async fn call(caller: &Mesh, server: &Mesh, service: &str) -> (Error, Error) {
+/// Calls a service. Returns the error of the caller, which gets no response, and the result of the server.
+async fn call(caller: &Tls, server: &Mesh, service: &str) -> (Error, Result<(), Error>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let endpoint = Endpoint::new("one", "127.0.0.1", listener.local_addr().unwrap().port());
     let balancer = Catalog::fixed([(service, [endpoint])]).balancer(service, Policy::default());
-    let settings = HttpSettings::default().tls(caller.calls_to(service).unwrap());
+    let settings = HttpSettings::default().tls(caller.clone());
     let calls: HttpService<String> = HttpService::with(balancer, settings, Arc::default());
     let accepted = async {
         let (stream, _) = listener.accept().await.unwrap();
         drop(listener);
-        server.accept(stream).await
+        server.authenticate(stream).await.map(drop)
     };
     let (response, accepted) = tokio::join!(calls.get("/"), accepted);
-    (response.unwrap_err().into(), accepted.unwrap_err())
+    (response.unwrap_err().into(), accepted)
 }
 
 #[tokio::test]
-async fn an_expired_certificate_is_refused_with_the_reason() {
+async fn an_expired_certificate_is_refused_with_the_reason_until_it_is_renewed() {
     let mut params = CertificateParams::default();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     let authority = CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap();
@@ -84,13 +91,27 @@ async fn an_expired_certificate_is_refused_with_the_reason() {
     let roots = json!({"ActiveRootID": "1", "TrustDomain": DOMAIN, "Roots": [root]});
     let leaves = [leaf(&authority, "web", 4000), leaf(&authority, "old", 2001)];
     let answers = leaves.into_iter().chain([("/v1/agent/connect/ca/roots".to_owned(), roots)]);
-    let registry = registry(answers.collect()).await;
+    let answers = watch::Sender::new((1, answers.collect()));
+    let registry = registry(answers.subscribe()).await;
 
     let client = Client::builder().server(registry.to_string()).build().unwrap();
     let (web, old) = (client.mesh("web").await.unwrap(), client.mesh("old").await.unwrap());
-    let (_, server) = call(&old, &web, "web").await;
+    let from_old = old.calls_to("web").unwrap();
+    let server = call(&from_old, &web, "web").await.1.unwrap_err();
     assert!(server.to_string().contains("certificate expired"), "{server}");
-    let (caller, _) = call(&web, &old, "old").await;
+    let (caller, _) = call(&web.calls_to("old").unwrap(), &old, "old").await;
     assert!(caller.to_string().contains("certificate expired"), "{caller}");
-    client.shutdown().await;
+
+    // The TLS settings alone keep their certificate renewed.
+    drop((client, old));
+    answers.send_modify(|(index, answers)| {
+        *index += 1;
+        answers.extend([leaf(&authority, "old", 4000)]);
+    });
+    let renewed = async {
+        while call(&from_old, &web, "web").await.1.is_err() {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(30), renewed).await.unwrap();
 }
