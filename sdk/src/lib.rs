@@ -5,7 +5,9 @@
 //! | Task | Page |
 //! | --- | --- |
 //! | register an instance, drain, watch a service | [`guide`] |
-//! | call with reqwest, hyper, tonic, tower or plain TCP; serve with axum | [`guide`], "Adapters" |
+//! | call a service over HTTP | [`ServiceClient`] |
+//! | do all that without async | [`blocking`] |
+//! | call with reqwest, hyper, tonic, tower or plain TCP; serve with axum or tonic | [`guide`], "Adapters" |
 //! | retries, deadlines, hedging, limits | [`call::guide`] |
 //! | choose a policy, hash by key, zones, subsets | [`balance::guide`] |
 //! | send a part of the calls to a new version | [`route::guide`] |
@@ -25,9 +27,13 @@
 //!   process, locks and elections, health checks.
 //! - [`call`]: calls to services, with retries, deadlines, hedging and limits; [`connect`] for plain TCP; `mesh`
 //!   (feature `tls`) for mutual TLS with certificates from the registry's CA.
-//! - [`client`] and [`config`]: the handle from which all of it is obtained, and its settings.
+//! - [`request`]: the request builder.
+//! - [`client`] and [`config`]: the handle from which all of it is obtained, and its settings; [`blocking`] wraps it.
 //! - [`tower`], `axum`, `hyper`, `reqwest`, `tonic` and `metrics` (features): adapters; `testing` (feature): a registry in
 //!   memory for the tests of applications.
+
+// Marks each item with the features that it needs.
+#![cfg_attr(docsrs, feature(doc_cfg))]
 
 #[doc = include_str!("../docs/guide.md")]
 pub mod guide {}
@@ -61,6 +67,7 @@ mod net;
 pub mod peers;
 pub mod registration;
 mod registry;
+pub mod request;
 #[cfg(feature = "reqwest")]
 pub mod reqwest;
 mod retry;
@@ -78,7 +85,7 @@ pub mod backoff {
     pub use crate::retry::Backoff;
 }
 
-/// TCP connections to the endpoints of a service, forevery protocol that is not HTTP.
+/// TCP connections to the endpoints of a service, for every protocol that is not HTTP.
 pub mod connect {
     pub use crate::call::{ConnectSettings, Connector, ServiceStream};
 }
@@ -113,3 +120,4 @@ pub use client::Client;
 pub use config::ClientBuilder;
 pub use error::Error;
 pub use registration::{Drain, Registered, Service};
+pub use request::ServiceClient;

@@ -9,11 +9,8 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::routing::get;
-use bytes::Bytes;
 use callboard::axum::serve;
-use callboard::balance::Policy;
 use callboard::{Client, Drain, Service};
-use http_body_util::{BodyExt, Empty};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
@@ -56,10 +53,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
 async fn call(client: &Client) -> Result<(), Box<dyn Error>> {
     let mut watch = client.watch("greeter")?;
     watch.ready(1, Duration::from_secs(10)).await?;
-    let greeter = client.http::<Empty<Bytes>>("greeter", Policy::default())?;
-    let answer = greeter.send(http::Request::get("/hello").body(Empty::new())?).await?;
-    let status = answer.status();
-    let text = answer.into_body().collect().await?.to_bytes();
-    println!("called: {status}, {}", String::from_utf8_lossy(&text).trim_end());
+    let response = client.service("greeter")?.get("/hello").send().await?;
+    let status = response.status();
+    println!("called: {status}, {}", response.text().await?.trim_end());
     Ok(())
 }

@@ -30,9 +30,25 @@ use crate::endpoint::Clock;
 const COUNTERS: RangeInclusive<usize> = 16..=128;
 
 /// Picks endpoints of one service by one policy. Clones share everything.
+///
+/// ```no_run
+/// # async fn example(client: &callboard::Client) -> Result<(), Box<dyn std::error::Error>> {
+/// use callboard::balance::{PickRequest, Policy};
+/// use callboard::endpoint::Outcome;
+/// # async fn connect(_: &str) -> std::io::Result<()> { Ok(()) }
+///
+/// let caches = client.balancer("cache", Policy::DX_HASH)?;
+/// let picked = caches.pick_ready(&PickRequest::key(b"user:7")).await?;
+/// let connected = connect(picked.endpoint().authority()).await;
+/// picked.finish(if connected.is_ok() { Outcome::Success } else { Outcome::ConnectFailed });
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Clone)]
 pub struct Balancer {
     pub(super) shared: Arc<Shared>,
+    /// Keeps the updates coming. None in the clones that the source holds, which would form a cycle.
+    _owner: Option<Arc<dyn Send + Sync>>,
 }
 
 pub(super) struct Shared {
@@ -104,6 +120,7 @@ impl Balancer {
                 confirmed: AtomicU64::new(Clock::process().exact()),
                 source: OnceLock::new(),
             }),
+            _owner: None,
         };
         balancer.build_picker();
         balancer
@@ -135,6 +152,11 @@ impl Balancer {
     #[must_use]
     pub fn snapshot(&self) -> Arc<Snapshot> {
         Arc::clone(&self.shared.current.load().snapshot)
+    }
+
+    /// Returns a handle that keeps alive what updates the balancer.
+    pub(crate) fn keeping(self, owner: Arc<dyn Send + Sync>) -> Self {
+        Self { shared: self.shared, _owner: Some(owner) }
     }
 
     /// Reports whether another handle to this balancer exists.

@@ -175,6 +175,15 @@ impl Policy {
         matches!(self, Self::Bounded { .. } | Self::Custom { .. })
     }
 
+    /// Reports whether picks may depend on the hash of a call.
+    pub(crate) fn may_hash(&self) -> bool {
+        self.may_bound()
+            || matches!(
+                self,
+                Self::DxHash | Self::Rendezvous | Self::Maglev | Self::EnvoyRing { .. } | Self::RingHash { .. }
+            )
+    }
+
     /// Returns how often an idle endpoint is considered, relative to its share: at every call if all are compared,
     /// twice as often with two choices, and once per result with a probe pool.
     pub(super) fn offers_per_pick(&self, set: &EndpointSet) -> f64 {

@@ -18,6 +18,7 @@ use crate::error::Error;
 use crate::net::RequestBody;
 use crate::registration::{HeartbeatThread, Registered, RegistrationContext, Service};
 use crate::registry::{Api, HeldPresence, Owner, Presence, RegistryHandle, Transport};
+use crate::request::ServiceClient;
 use crate::retry::RetryBudget;
 use crate::watch::{Watch, WatchHandle, WatchView};
 
@@ -32,6 +33,8 @@ const RECENT: Duration = Duration::from_secs(30);
 pub struct Client {
     base: Arc<Base>,
     started: Arc<Started>,
+    /// The results of [`Self::service`], by lower-case name.
+    pub(super) services: Arc<Mutex<HashMap<String, ServiceClient>>>,
 }
 
 /// The tasks and watches that a client has started. They end with the last clone of the client.
@@ -181,7 +184,7 @@ impl Client {
         }
         let balancer = handle.balancer(settings);
         self.started.watched.keep(key, handle);
-        Ok(balancer)
+        Ok(balancer.keeping(self.started.clone()))
     }
 
     /// Returns an HTTP client of a service, with default settings and its own connections. Its calls follow the
@@ -235,7 +238,7 @@ impl Client {
             let (base, started) = (Arc::clone(&self.base), Arc::downgrade(&self.started));
             let watch = move |service: &str| {
                 let started = started.upgrade().ok_or(Error::Closed)?;
-                Client { base: Arc::clone(&base), started }.watch(service)
+                Client { base: Arc::clone(&base), started, services: Arc::default() }.watch(service)
             };
             let datacenter = self.base.config.datacenter.clone().unwrap_or_default();
             let patience = self.base.config.discover_timeout;
@@ -281,6 +284,7 @@ impl Client {
 
     /// Stops updating the balancers of a service. Its watches continue while there are handles.
     pub fn forget(&self, service: &str) {
+        self.services.lock().remove(&service.to_ascii_lowercase());
         self.started.watched.forget(&service.to_ascii_lowercase());
     }
 
@@ -317,6 +321,7 @@ impl Client {
     pub async fn shutdown(&self) {
         let registry = &self.base.registry;
         registry.shutdown().cancel();
+        self.services.lock().clear();
         self.started.watched.forget_all();
         registry.tasks().wait().await;
         registry.api().transport.close();
@@ -338,6 +343,6 @@ impl ClientBuilder {
     /// # Errors
     /// [`Error::Config`] when a setting cannot be used.
     pub fn build(self) -> Result<Client, Error> {
-        Ok(Client { base: Arc::new(Base::new(self)?), started: Arc::default() })
+        Ok(Client { base: Arc::new(Base::new(self)?), started: Arc::default(), services: Arc::default() })
     }
 }

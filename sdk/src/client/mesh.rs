@@ -15,8 +15,8 @@ impl Client {
     /// # async fn example(client: &callboard::Client) -> Result<(), Box<dyn std::error::Error>> {
     /// let mesh = client.mesh("web").await?;
     /// let settings = HttpSettings::default().tls(mesh.calls_to("users")?);
-    /// let users = client.http_with::<String>("users", Policy::default(), settings, Default::default())?;
-    /// println!("{}", users.get("/users/7").await?.into_body().text().await?);
+    /// let users = client.service_with("users", Policy::default(), settings)?;
+    /// println!("{}", users.get("/users/7").send().await?.text().await?);
     ///
     /// // The other side, for instance of `users`:
     /// let (mesh, listener) = (client.mesh("users").await?, tokio::net::TcpListener::bind("0.0.0.0:0").await?);

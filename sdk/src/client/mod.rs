@@ -13,6 +13,7 @@ mod locks;
 #[cfg(feature = "tls")]
 mod mesh;
 mod requests;
+mod service;
 mod session;
 mod traffic;
 mod typed;

@@ -43,7 +43,7 @@ pub enum Error {
         after: Duration,
     },
     /// The server responded with an error. After a 4xx nothing was changed.
-    #[error("{doing}: {server} responded with {status}: {text}")]
+    #[error("{doing}: {server} responded with {status}{}{text}", if text.is_empty() { "" } else { ": " })]
     Status {
         /// The operation that was attempted.
         doing: String,
@@ -158,6 +158,15 @@ pub enum Error {
     /// A call to a service failed. Every attempt is listed.
     #[error(transparent)]
     Call(#[from] Box<CallError>),
+    /// A request cannot be built. Nothing was sent.
+    #[error("invalid {part} of a request: {reason}")]
+    #[non_exhaustive]
+    InvalidRequest {
+        /// The path, query, header or body.
+        part: &'static str,
+        /// What is wrong with it.
+        reason: String,
+    },
 }
 
 impl Error {
@@ -177,6 +186,7 @@ impl Error {
             Error::Config { .. }
             | Error::Bound { .. }
             | Error::Closed
+            | Error::InvalidRequest { .. }
             | Error::Name { .. }
             | Error::Decode { .. }
             | Error::CallerRefused { .. }

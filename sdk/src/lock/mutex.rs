@@ -25,6 +25,19 @@ use crate::watch::{BlockingQuery, BlockingQuerySettings, QueryLoop, Update, lead
 pub const LOCK_FLAGS: u64 = 3_304_740_253_564_472_344;
 
 /// A key that one process at a time can hold. Clones compete with one another.
+///
+/// ```no_run
+/// # async fn example(client: &callboard::Client) -> Result<(), Box<dyn std::error::Error>> {
+/// # async fn migrate(_: callboard::lock::FencingToken) {}
+/// let held = client.lock("locks/migration").acquire().await?;
+/// tokio::select! {
+///     () = migrate(held.token()) => {}
+///     reason = held.lost() => eprintln!("lost the lock: {reason:?}"),
+/// }
+/// held.release().await?;
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Debug, Clone)]
 #[must_use]
 pub struct Lock {

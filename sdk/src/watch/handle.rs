@@ -48,6 +48,18 @@ impl WatchHandle {
 }
 
 /// Watches one service. Clones share the watch; it ends when the last one is dropped.
+///
+/// ```no_run
+/// # async fn example(client: &callboard::Client) -> Result<(), Box<dyn std::error::Error>> {
+/// let mut users = client.watch("users")?;
+/// while let Ok(snapshot) = users.changed().await {
+///     for member in snapshot.members().iter() {
+///         println!("{} is {:?}", member.endpoint().authority(), member.endpoint().health());
+///     }
+/// }
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Clone)]
 pub struct Watch {
     handle: Arc<WatchHandle>,
@@ -127,11 +139,11 @@ impl Watch {
         self.handle.shared.view().error
     }
 
-    /// Returns the balancer of this service with a policy or complete settings; the same one for equal settings. It is
-    /// updated while there is a handle of the watch, or the client that returned it.
+    /// Returns the balancer of this service with a policy or complete settings; the same one for equal settings. It
+    /// keeps the watch running.
     #[must_use]
     pub fn balancer(&self, settings: impl Into<BalancerSettings>) -> Balancer {
-        self.handle.balancer(settings.into())
+        self.handle.balancer(settings.into()).keeping(self.handle.clone())
     }
 }
 

@@ -1,0 +1,51 @@
+//! Clients with a request builder: see [`crate::request`].
+
+use std::sync::Arc;
+
+use super::handle::Client;
+use crate::balance::{BalancerSettings, Policy};
+use crate::call::HttpSettings;
+use crate::error::Error;
+use crate::request::{ServiceClient, Target};
+
+impl Client {
+    /// Returns the HTTP client of a service with default settings. Calling this again is cheap: the same connections
+    /// are used until [`Self::forget`] or the shutdown.
+    ///
+    /// # Errors
+    /// As [`Self::watch`].
+    pub fn service(&self, name: &str) -> Result<ServiceClient, Error> {
+        let key = name.to_ascii_lowercase();
+        let mut services = self.services.lock();
+        if let Some(known) = services.get(&key) {
+            return Ok(known.clone());
+        }
+        // The stored value keeps its client alive, so that client must not refer to the map.
+        let mut detached = self.clone();
+        detached.services = Arc::default();
+        let service = detached.service_with(name, Policy::default(), HttpSettings::default())?;
+        Ok(services.entry(key).or_insert(service).clone())
+    }
+
+    /// Returns an HTTP client of a service with its own settings and connections; keep it for many calls. If the policy
+    /// is not a hash policy, calls with a hash key use [`Policy::DX_HASH`], with connections and limits of their own.
+    ///
+    /// # Errors
+    /// As [`Self::watch`].
+    pub fn service_with(
+        &self,
+        name: &str,
+        balancer: impl Into<BalancerSettings>,
+        settings: HttpSettings,
+    ) -> Result<ServiceClient, Error> {
+        let (mut balancer, budget) = (balancer.into(), Arc::default());
+        let http = self.http_with(name, balancer.clone(), settings.clone(), Arc::clone(&budget))?;
+        if balancer.policy.may_hash() {
+            return Ok(http.into());
+        }
+        balancer.policy = Policy::DX_HASH;
+        let (client, name) = (self.clone(), name.to_owned());
+        let hashed = move || client.http_with(&name, balancer.clone(), settings.clone(), Arc::clone(&budget));
+        Ok(ServiceClient(Arc::new(Target::new(http, Some(Box::new(hashed))))))
+    }
+}

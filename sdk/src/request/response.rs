@@ -1,0 +1,112 @@
+//! The response to a request from the builder.
+
+use bytes::Bytes;
+use http::{HeaderMap, Method, StatusCode, Uri};
+use http_body_util::BodyExt;
+use serde::de::DeserializeOwned;
+
+use super::body::Body;
+use crate::call::ResponseBody;
+use crate::endpoint::Endpoint;
+use crate::error::Error;
+
+/// The response of an endpoint. The call counts as in flight until the body is read or dropped.
+///
+/// ```no_run
+/// # async fn example(client: &callboard::Client) -> Result<(), Box<dyn std::error::Error>> {
+/// let mut response = client.service("reports")?.get("/export").send().await?.error_for_status()?;
+/// while let Some(chunk) = response.chunk().await? {
+///     println!("{} bytes from {}", chunk.len(), response.endpoint().id());
+/// }
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Debug)]
+pub struct Response {
+    pub(super) inner: http::Response<ResponseBody<Body>>,
+    pub(super) method: Method,
+    pub(super) uri: Uri,
+}
+
+impl Response {
+    /// Returns the status.
+    #[must_use]
+    pub fn status(&self) -> StatusCode {
+        self.inner.status()
+    }
+
+    /// Returns the headers.
+    #[must_use]
+    pub fn headers(&self) -> &HeaderMap {
+        self.inner.headers()
+    }
+
+    /// Returns the endpoint that responded.
+    #[must_use]
+    pub fn endpoint(&self) -> &Endpoint {
+        self.inner.body().endpoint()
+    }
+
+    /// Turns a status of 400 or above into an error.
+    ///
+    /// # Errors
+    /// [`Error::Status`], without the text of the response.
+    pub fn error_for_status(self) -> Result<Self, Error> {
+        let status = self.status();
+        if status < StatusCode::BAD_REQUEST {
+            return Ok(self);
+        }
+        let server = format!("{} at {}", self.endpoint().id(), self.endpoint().authority());
+        Err(Error::Status { doing: self.doing(), server, status, text: String::new() })
+    }
+
+    /// Reads the whole body.
+    ///
+    /// # Errors
+    /// [`Error::Answer`] when the body breaks off.
+    pub async fn bytes(self) -> Result<Bytes, Error> {
+        self.inner.into_body().bytes().await
+    }
+
+    /// Reads the whole body as text.
+    ///
+    /// # Errors
+    /// [`Error::Answer`] when the body breaks off or is not UTF-8.
+    pub async fn text(self) -> Result<String, Error> {
+        self.inner.into_body().text().await
+    }
+
+    /// Reads the whole body as JSON, whatever the status.
+    ///
+    /// # Errors
+    /// [`Error::Answer`] when the body breaks off or does not fit the type.
+    pub async fn json<T: DeserializeOwned>(self) -> Result<T, Error> {
+        let doing = format!("decoding the response to {} ({})", self.doing(), self.status());
+        serde_json::from_slice(&self.bytes().await?).map_err(|error| Error::Answer { doing, source: error.into() })
+    }
+
+    /// Reads the next part of the body; none at its end.
+    ///
+    /// # Errors
+    /// As [`Self::bytes`].
+    pub async fn chunk(&mut self) -> Result<Option<Bytes>, Error> {
+        while let Some(frame) = self.inner.body_mut().frame().await {
+            let frame = frame.map_err(|error| Error::Answer { doing: self.doing(), source: error.into() })?;
+            if let Ok(data) = frame.into_data() {
+                return Ok(Some(data));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Names the request without its query, which may contain secrets.
+    fn doing(&self) -> String {
+        format!("{} {}", self.method, self.uri.path())
+    }
+}
+
+impl From<Response> for http::Response<ResponseBody<Body>> {
+    fn from(response: Response) -> Self {
+        response.inner
+    }
+}

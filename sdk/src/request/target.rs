@@ -1,0 +1,40 @@
+//! Chooses the HTTP client for a request. The default policy ignores hash keys, so calls with one get a hash policy.
+
+use std::fmt;
+use std::sync::OnceLock;
+
+use super::body::Body;
+use crate::call::HttpService;
+use crate::error::Error;
+
+type Make = Box<dyn Fn() -> Result<HttpService<Body>, Error> + Send + Sync>;
+
+/// The HTTP clients of one service.
+pub(crate) struct Target {
+    pub(super) http: HttpService<Body>,
+    /// Built by the first call with a hash key.
+    hashed: OnceLock<HttpService<Body>>,
+    make_hashed: Option<Make>,
+}
+
+impl Target {
+    /// Without `make_hashed`, all calls use `http`.
+    pub(crate) fn new(http: HttpService<Body>, make_hashed: Option<Make>) -> Self {
+        Self { http, hashed: OnceLock::new(), make_hashed }
+    }
+
+    /// Returns the client for calls with a hash key.
+    pub(super) fn hashed(&self) -> Result<&HttpService<Body>, Error> {
+        match (self.hashed.get(), &self.make_hashed) {
+            (Some(hashed), _) => Ok(hashed),
+            (None, Some(make)) => make().map(|made| self.hashed.get_or_init(|| made)),
+            (None, None) => Ok(&self.http),
+        }
+    }
+}
+
+impl fmt::Debug for Target {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.http.fmt(f)
+    }
+}

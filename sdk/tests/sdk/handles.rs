@@ -1,0 +1,55 @@
+//! Each handle keeps working after its client is dropped, and the work ends with the handle.
+
+use std::time::Duration;
+
+use callboard::balance::{PickRequest, Policy};
+use callboard::testing::Registry;
+use callboard::{Drain, Service};
+use tokio::time::sleep;
+
+/// Longer than any TTL, and than the wait of a blocking query.
+const LONG: Duration = Duration::from_secs(700);
+
+async fn assert_silent(registry: &Registry) {
+    sleep(LONG).await;
+    let requests = registry.count("");
+    sleep(LONG).await;
+    assert_eq!(registry.count(""), requests, "{:?}", registry.log().last());
+}
+
+#[tokio::test(start_paused = true)]
+async fn watches_and_balancers_outlive_their_client() {
+    let registry = Registry::start();
+    let client = || registry.client().unwrap();
+    let watch = client().watch("web").unwrap();
+    let direct = client().balancer("web", Policy::default()).unwrap();
+    let of_watch = client().watch("web").unwrap().balancer(Policy::default());
+    let service = client().service("web").unwrap();
+    assert!(service.get("/").hash_key("a").send().await.is_err());
+    sleep(LONG).await;
+    registry.add("web", "web-1", 80);
+    sleep(Duration::from_secs(10)).await;
+    assert_eq!(watch.snapshot().members().len(), 1);
+    for balancer in [direct, of_watch] {
+        assert_eq!(balancer.pick(&PickRequest::any()).unwrap().endpoint().id(), "web-1");
+    }
+    drop((watch, service));
+    assert_silent(&registry).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn registrations_locks_and_keys_outlive_their_client() {
+    let registry = Registry::start();
+    let client = || registry.client().unwrap();
+    let me = client().register(Service::new("web").port(80)).await.unwrap();
+    let held = client().lock("lock").acquire().await.unwrap();
+    let mut key = client().watch_key::<u32>("key").unwrap();
+    registry.remove("web");
+    sleep(Duration::from_secs(100)).await;
+    client().kv_put_as("key", &7).await.unwrap();
+    key.wait_for(|key| key.value.as_deref() == Some(&7)).await.unwrap();
+    assert!(held.is_held() && held.release().await.unwrap());
+    assert!(registry.has("web") && me.drain(Drain::default()).await.deregistered);
+    drop(key);
+    assert_silent(&registry).await;
+}
