@@ -44,6 +44,7 @@ pub mod migrate {}
 #[cfg(feature = "axum")]
 pub mod axum;
 pub mod balance;
+pub mod blocking;
 pub mod call;
 pub mod catalog;
 #[cfg(feature = "check")]

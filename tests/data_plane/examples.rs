@@ -164,3 +164,13 @@ fn canary_gets_its_share_without_a_restart() {
     );
     assert_eq!(line("failed calls"), "failed calls: 0");
 }
+
+#[test]
+fn blocking_needs_no_runtime() {
+    let node = Node::dev();
+    let _server = start(&node, "axum_server", &[]);
+    let said = run(&node, "blocking", &[]);
+    for part in ["picked greeter-", "hello from port", "run number 1", "deregistered: true"] {
+        assert!(said.contains(part), "{part}: {said}");
+    }
+}

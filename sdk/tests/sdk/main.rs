@@ -5,6 +5,7 @@
 
 mod adapters;
 mod attributes;
+mod blocking;
 mod bounded;
 mod calls;
 mod client;

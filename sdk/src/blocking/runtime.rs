@@ -1,0 +1,91 @@
+//! The thread that runs the tasks of a blocking client, and how other threads wait for a future.
+
+use std::pin::pin;
+use std::sync::{Arc, mpsc};
+use std::task::{Context, Poll, Wake, Waker};
+use std::thread::{self, Thread, ThreadId};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::runtime::{Builder, Handle};
+use tokio_util::sync::CancellationToken;
+
+use crate::client::Client;
+use crate::config::ClientBuilder;
+use crate::error::Error;
+
+/// How long a drop waits for the shutdown, so that a program deregisters when it returns from `main`.
+const SHUTDOWN_WAIT: Duration = Duration::from_secs(1);
+
+/// An async client with its runtime. Dropping it shuts both down.
+#[derive(Debug)]
+pub(super) struct Runtime {
+    pub(super) client: Client,
+    handle: Handle,
+    thread: ThreadId,
+    end: CancellationToken,
+    /// Disconnected when the client has shut down.
+    ended: Mutex<mpsc::Receiver<()>>,
+}
+
+impl Runtime {
+    pub(super) fn start(settings: ClientBuilder) -> Result<Self, Error> {
+        let failed = |error| Error::Config { setting: "runtime", reason: format!("could not be started: {error}") };
+        let (client, end) = (settings.build()?, CancellationToken::new());
+        let runtime = Builder::new_current_thread().enable_all().build().map_err(failed)?;
+        let (running, ended) = mpsc::channel();
+        let (handle, closing, ending) = (runtime.handle().clone(), client.clone(), end.clone());
+        let thread = thread::Builder::new().name("callboard".into()).spawn(move || {
+            runtime.block_on(ending.cancelled());
+            runtime.block_on(closing.shutdown());
+            drop(running);
+        });
+        Ok(Self { client, handle, thread: thread.map_err(failed)?.thread().id(), end, ended: Mutex::new(ended) })
+    }
+
+    /// Calls a function that may start tasks.
+    pub(super) fn enter<T>(&self, start: impl FnOnce(&Client) -> T) -> T {
+        let _entered = self.handle.enter();
+        start(&self.client)
+    }
+
+    /// Polls a future on the calling thread. tokio's `block_on` would panic inside another runtime.
+    pub(super) fn block_on<T>(&self, future: impl Future<Output = T>) -> T {
+        let thread = thread::current();
+        assert!(thread.id() != self.thread, "a blocking client cannot be used in its own checks and decoders");
+        let is_nested = Handle::try_current().is_ok();
+        let _entered = self.handle.enter();
+        let waker = Waker::from(Arc::new(Unpark(thread)));
+        // The budget of a surrounding task is never renewed while this blocks it.
+        let mut future = pin!(tokio::task::coop::unconstrained(future));
+        loop {
+            match future.as_mut().poll(&mut Context::from_waker(&waker)) {
+                Poll::Ready(output) => return output,
+                // `yield_now` leaves its wakeup to the scheduler of this thread, which is blocked.
+                Poll::Pending if is_nested => thread::park_timeout(Duration::from_millis(5)),
+                Poll::Pending => thread::park(),
+            }
+        }
+    }
+
+    /// As [`Self::block_on`]; none after the timeout.
+    pub(super) fn block_within<T>(&self, timeout: Duration, future: impl Future<Output = T>) -> Option<T> {
+        self.block_on(async { tokio::time::timeout(timeout, future).await.ok() })
+    }
+}
+
+impl Drop for Runtime {
+    fn drop(&mut self) {
+        self.end.cancel();
+        // After the timeout, the shutdown continues in the background.
+        let _ = self.ended.get_mut().recv_timeout(SHUTDOWN_WAIT);
+    }
+}
+
+struct Unpark(Thread);
+
+impl Wake for Unpark {
+    fn wake(self: Arc<Self>) {
+        self.0.unpark();
+    }
+}

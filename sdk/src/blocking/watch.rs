@@ -1,0 +1,120 @@
+//! Watches of services and keys for the blocking client.
+
+use std::ops::Deref;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::runtime::Runtime;
+use crate::balance::{Balancer, BalancerSettings};
+use crate::catalog::Snapshot;
+use crate::error::Error;
+
+/// Watches one service. It also has the methods of [`crate::watch::Watch`] that do not wait.
+///
+/// ```no_run
+/// # fn example(client: &callboard::blocking::Client) -> Result<(), Box<dyn std::error::Error>> {
+/// let mut users = client.watch("users")?;
+/// while let Ok(snapshot) = users.changed() {
+///     println!("{} instances", snapshot.members().len());
+/// }
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Debug, Clone)]
+pub struct Watch {
+    pub(super) inner: crate::watch::Watch,
+    pub(super) runtime: Arc<Runtime>,
+}
+
+impl Watch {
+    /// Waits for a version that this handle has not returned yet, and returns the latest.
+    ///
+    /// # Errors
+    /// As [`crate::watch::Watch::changed`].
+    pub fn changed(&mut self) -> Result<Arc<Snapshot>, Error> {
+        self.runtime.block_on(self.inner.changed())
+    }
+
+    /// Waits as [`Self::changed`] does; none after the timeout.
+    ///
+    /// # Errors
+    /// As [`crate::watch::Watch::changed`].
+    pub fn changed_within(&mut self, timeout: Duration) -> Result<Option<Arc<Snapshot>>, Error> {
+        self.runtime.block_within(timeout, self.inner.changed()).transpose()
+    }
+
+    /// Waits until at least `min` endpoints may be called, and returns that snapshot.
+    ///
+    /// # Errors
+    /// As [`crate::watch::Watch::ready`].
+    pub fn ready(&mut self, min: usize, timeout: Duration) -> Result<Arc<Snapshot>, Error> {
+        self.runtime.block_on(self.inner.ready(min, timeout))
+    }
+
+    /// Returns a balancer of this service, which keeps the watch running.
+    #[must_use]
+    pub fn balancer(&self, settings: impl Into<BalancerSettings>) -> Balancer {
+        self.runtime.enter(|_| self.inner.balancer(settings)).keeping(Arc::new(self.clone()))
+    }
+}
+
+impl Deref for Watch {
+    type Target = crate::watch::Watch;
+
+    fn deref(&self) -> &Self::Target {
+        &self.inner
+    }
+}
+
+/// A live value of the registry.
+///
+/// ```no_run
+/// # fn example(client: &callboard::blocking::Client) -> Result<(), Box<dyn std::error::Error>> {
+/// let mut limit = client.watch_key::<u32>("app/limit")?;
+/// println!("{:?}", limit.wait_for(|limit| limit.is_known)?.value);
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Debug)]
+pub struct WatchedValue<S> {
+    pub(super) inner: crate::watch::WatchedValue<S>,
+    pub(super) runtime: Arc<Runtime>,
+}
+
+impl<S: Send + Sync + 'static> WatchedValue<S> {
+    /// Returns the latest value.
+    #[must_use]
+    pub fn current(&self) -> Arc<S> {
+        self.inner.current()
+    }
+
+    /// Waits for a version that this handle has not returned yet, and returns the latest.
+    ///
+    /// # Errors
+    /// As [`crate::watch::WatchedValue::changed`].
+    pub fn changed(&mut self) -> Result<Arc<S>, Error> {
+        self.runtime.block_on(self.inner.changed())
+    }
+
+    /// Waits as [`Self::changed`] does; none after the timeout.
+    ///
+    /// # Errors
+    /// As [`crate::watch::WatchedValue::changed`].
+    pub fn changed_within(&mut self, timeout: Duration) -> Result<Option<Arc<S>>, Error> {
+        self.runtime.block_within(timeout, self.inner.changed()).transpose()
+    }
+
+    /// Waits until the value satisfies `wanted`, and returns it.
+    ///
+    /// # Errors
+    /// As [`crate::watch::WatchedValue::wait_for`].
+    pub fn wait_for(&mut self, wanted: impl FnMut(&S) -> bool) -> Result<Arc<S>, Error> {
+        self.runtime.block_on(self.inner.wait_for(wanted))
+    }
+}
+
+impl<S> Clone for WatchedValue<S> {
+    fn clone(&self) -> Self {
+        Self { inner: self.inner.clone(), runtime: Arc::clone(&self.runtime) }
+    }
+}
