@@ -3,10 +3,8 @@
 //! For adapters of clients that only know URLs. Everything else names its service directly.
 
 use std::collections::HashMap;
-use std::sync::Arc;
 
-use crate::balance::{Balancer, BalancerSettings};
-use crate::call::ServiceRules;
+use crate::balance::{Balancer, BalancerSettings, Policy};
 use crate::catalog::{Catalog, Snapshot};
 use crate::client::Client;
 use crate::error::Error;
@@ -83,12 +81,18 @@ impl Directory {
         (single && !label.eq_ignore_ascii_case("localhost")).then_some(label)
     }
 
-    /// Returns the registry's rules for a service; none without a registry, and if the client does not follow them.
-    pub(crate) fn rules(&self, service: &str) -> Option<Arc<ServiceRules>> {
-        match &self.source {
-            Source::Client(client) => client.service_rules(service, self.settings_for(service)),
-            Source::Fixed(_) => None,
-        }
+    /// Refuses hash policies for an adapter that opens shared connections, which have no key.
+    pub(crate) fn refuse_hashing(&self, adapter: &str) -> Result<(), Error> {
+        let Some(hashing) = self
+            .own
+            .values()
+            .chain([&self.settings])
+            .find(|settings| settings.policy.may_hash() && !matches!(settings.policy, Policy::Custom { .. }))
+        else {
+            return Ok(());
+        };
+        let reason = format!("{adapter} does not support hashing ({}): it sees no requests", hashing.policy.name());
+        Err(Error::Config { setting: "policy", reason })
     }
 
     fn settings_for(&self, service: &str) -> &BalancerSettings {

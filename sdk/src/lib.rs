@@ -107,7 +107,7 @@ pub mod http {
     #[doc(hidden)]
     pub use crate::{
         net::{
-            Bounds, Chunk, Pool, PooledConnection, ReplayBody, SendError, UpgradedStream, discard, find_header,
+            Bounds, Chunk, Pool, PooledConnection, ReplayBody, SendError, Stream, UpgradedStream, discard, find_header,
             has_header, poll_write_joined,
         },
         registry::{Transport, TransportSettings},

@@ -3,6 +3,7 @@
 //! Holds the newest snapshot and the current picker behind one pointer, the counters from which threads take their
 //! turns, and the settings. How both are replaced is in `update`.
 
+use std::any::Any;
 use std::fmt;
 use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -48,7 +49,7 @@ const COUNTERS: RangeInclusive<usize> = 16..=128;
 pub struct Balancer {
     pub(super) shared: Arc<Shared>,
     /// Keeps the updates coming. None in the clones that the source holds, which would form a cycle.
-    _owner: Option<Arc<dyn Send + Sync>>,
+    owner: Option<Arc<dyn Any + Send + Sync>>,
 }
 
 pub(super) struct Shared {
@@ -108,6 +109,7 @@ impl Balancer {
         let mut zone_policies = settings.zone_policies.iter().map(|(_, policy)| policy);
         let has_bounds = settings.policy.may_bound() || zone_policies.any(Policy::may_bound);
         let balancer = Self {
+            owner: None,
             shared: Arc::new(Shared {
                 current: ArcSwap::from_pointee(Current { snapshot: Arc::clone(&snapshot), localities: None }),
                 settings,
@@ -120,7 +122,6 @@ impl Balancer {
                 confirmed: AtomicU64::new(Clock::process().exact()),
                 source: OnceLock::new(),
             }),
-            _owner: None,
         };
         balancer.build_picker();
         balancer
@@ -155,8 +156,13 @@ impl Balancer {
     }
 
     /// Returns a handle that keeps alive what updates the balancer.
-    pub(crate) fn keeping(self, owner: Arc<dyn Send + Sync>) -> Self {
-        Self { shared: self.shared, _owner: Some(owner) }
+    pub(crate) fn keeping(self, owner: Arc<dyn Any + Send + Sync>) -> Self {
+        Self { shared: self.shared, owner: Some(owner) }
+    }
+
+    /// Returns what this handle keeps alive, if it has that type.
+    pub(crate) fn owner<T: Any>(&self) -> Option<&T> {
+        self.owner.as_ref()?.downcast_ref()
     }
 
     /// Reports whether another handle to this balancer exists.

@@ -41,6 +41,7 @@ impl Balancer {
     }
 
     /// Returns whether a registry updates this balancer.
+    #[cfg(feature = "tower")]
     pub(crate) fn has_source(&self) -> bool {
         self.source().is_some()
     }

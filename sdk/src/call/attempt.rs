@@ -10,28 +10,28 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::{Request, Response};
-use hyper::body::Incoming;
 use tokio::time::Instant;
+use tracing::Instrument as _;
 
+use super::attempt_log::OpenAttempt;
 use super::classify::{ResponseClassifier, record_failure};
 use super::deadline::Deadline;
 use super::fault::Fault;
 use super::normalize_request::{BoxedRequest, clone_head, clone_request, set_host};
+use super::transport::{Connection, Transport};
 use crate::balance::PickGuard;
 use crate::catalog::Member;
 use crate::endpoint::{EndpointKey, Outcome};
 use crate::error::{Attempt, Cause, Reason};
 use crate::load::{self, Undelivered};
-use crate::net::{
-    Bounds, ConnectError, Pool, PooledConnection, Protocol, ReplayBody, RequestBody, Upload, UploadStalled,
-};
+use crate::net::{Bounds, ConnectError, Protocol, ReplayBody, RequestBody, Upload, UploadStalled};
 
 /// Called with the endpoint of each attempt when it begins.
 pub(super) type AttemptObserver<'a> = &'a (dyn Fn(&Arc<Member>) + Sync);
 
 /// The settings that all attempts of a call share.
-pub(super) struct AttemptSettings<'a, B> {
-    pub(super) pool: &'a Pool<EndpointKey, B>,
+pub(super) struct AttemptSettings<'a, T> {
+    pub(super) transport: &'a T,
     pub(super) observer: Option<AttemptObserver<'a>>,
     pub(super) bounds: Bounds,
     pub(super) classifier: ResponseClassifier,
@@ -54,18 +54,18 @@ pub(super) struct AttemptSettings<'a, B> {
     pub(super) begun: Instant,
 }
 
-impl<B> Clone for AttemptSettings<'_, B> {
+impl<T> Clone for AttemptSettings<'_, T> {
     fn clone(&self) -> Self {
         *self
     }
 }
 
-impl<B> Copy for AttemptSettings<'_, B> {}
+impl<T> Copy for AttemptSettings<'_, T> {}
 
 /// A response whose headers have arrived, with its endpoint.
-pub(super) struct AttemptResponse<B> {
+pub(super) struct AttemptResponse<B, C: Connection> {
     /// In a box, because it is moved a dozen times on its way to the caller.
-    pub(super) sent: Box<Sent<B>>,
+    pub(super) sent: Box<Sent<B, C>>,
     pub(super) picked: PickGuard,
     /// Whether the server refused the request because of its capacity bound, which is not a failure.
     pub(super) refused: bool,
@@ -88,9 +88,9 @@ pub(super) struct FailedAttempt<B> {
 }
 
 /// A response, and what is needed to send its request again.
-pub(super) struct Sent<B> {
-    pub(super) response: Response<Incoming>,
-    pub(super) connection: PooledConnection<EndpointKey, B>,
+pub(super) struct Sent<B, C: Connection> {
+    pub(super) response: Response<C::Body>,
+    pub(super) connection: C,
     pub(super) copy: Option<BoxedRequest<B>>,
     /// The request body, if it is streamed.
     pub(super) upload: Option<Upload<B>>,
@@ -137,21 +137,29 @@ fn reclaim<B>(head: Option<Box<Request<()>>>, upload: Option<&Upload<B>>) -> Opt
     Some(Box::new(head.map(|()| body)))
 }
 
-impl<B: RequestBody> AttemptSettings<'_, B> {
+impl<T> AttemptSettings<'_, T> {
     /// Sends the request to the picked endpoint.
-    pub(super) async fn run(
+    pub(super) async fn run<B: RequestBody>(
         self,
-        mut picked: PickGuard,
+        open: OpenAttempt,
         request: BoxedRequest<B>,
-    ) -> Result<AttemptResponse<B>, Box<FailedAttempt<B>>> {
-        let begun = Instant::now();
+    ) -> Result<AttemptResponse<B, T::Connection>, Box<FailedAttempt<B>>>
+    where
+        T: Transport<B>,
+    {
         if let Some(observer) = self.observer {
-            observer(picked.member());
+            observer(open.picked.member());
         }
         let mut resent = None;
-        match self.send(&picked, request, begun, &mut resent).await {
-            Ok(sent) => Ok(self.classify(sent, picked, begun, resent)),
+        let result = self.send(&open, request, &mut resent).instrument(open.span.0.clone()).await;
+        let OpenAttempt { mut picked, span, begun, .. } = open;
+        match result {
+            Ok(sent) => {
+                span.answered(Some(sent.response.status()));
+                Ok(self.classify(sent, picked, begun, resent))
+            }
             Err(Failure { outcome, reason, cause, request }) => {
+                span.failed(reason);
                 match outcome {
                     Some(outcome) => record_failure(&mut picked, outcome, reason),
                     // Dropping the guard counts the call as unanswered.
@@ -166,13 +174,16 @@ impl<B: RequestBody> AttemptSettings<'_, B> {
         }
     }
 
-    async fn send(
+    async fn send<B: RequestBody>(
         &self,
-        picked: &PickGuard,
+        open: &OpenAttempt,
         request: BoxedRequest<B>,
-        begun: Instant,
         resent: &mut Resent,
-    ) -> Result<Box<Sent<B>>, Failure<B>> {
+    ) -> Result<Box<Sent<B, T::Connection>>, Failure<B>>
+    where
+        T: Transport<B>,
+    {
+        let (picked, begun, protocol) = (&open.picked, open.begun, self.transport.protocol());
         let deadline = self.deadline.map(|deadline| TimeLimit {
             at: deadline.at(),
             reason: Reason::Deadline,
@@ -192,19 +203,17 @@ impl<B: RequestBody> AttemptSettings<'_, B> {
             };
             let mut sent = request;
             if self.sets_host {
-                set_host(&mut sent, picked.endpoint().authority(), connection.protocol());
+                set_host(&mut sent, picked.endpoint().authority(), protocol);
             }
-            if let (Some(_), Some(limit)) = (self.deadline, limit) {
-                Deadline::write(limit.at.saturating_duration_since(Instant::now()), sent.headers_mut());
-            }
+            open.describe(&sent.method().clone(), sent.headers_mut(), self.deadline);
             // An HTTP/2 server may refuse any request without having processed it.
-            let refusable = self.follows_undelivered || connection.protocol() == Protocol::Http2;
+            let refusable = self.follows_undelivered || protocol == Protocol::Http2;
             let is_reused = connection.is_reused();
             let copy = if self.repeatable || self.bounded || refusable { clone_request(&sent) } else { None };
             let head = (refusable && copy.is_none()).then(|| Box::new(clone_head(&sent)));
             let upload = sent.body_mut().share(if refusable { self.body_max } else { 0 });
             let result = {
-                let mut sending = pin!(connection.send(*sent));
+                let mut sending = pin!(self.transport.send(&mut connection, sent, upload.as_ref()));
                 let mut waits_since = if is_reused { begun } else { Instant::now() };
                 loop {
                     let pause = self.response_timeout.map(|time| TimeLimit {
@@ -237,22 +246,14 @@ impl<B: RequestBody> AttemptSettings<'_, B> {
                 Ok(Err(error)) => error,
                 Err(limit) => return Err(self.timed_out(limit, begun, copy, upload.as_ref())),
             };
-            let fault = Fault::of(&error.cause, upload.as_ref());
+            let fault = error.fault;
             if fault == Fault::Caller {
-                return Err(Failure {
-                    outcome: None,
-                    reason: Reason::Request,
-                    cause: error.cause.into(),
-                    request: None,
-                });
+                return Err(Failure { outcome: None, reason: Reason::Request, cause: error.cause, request: None });
             }
-            if matches!(fault, Fault::Refused | Fault::Connection) {
-                connection.retire();
-            }
-            let unsent = error.request.is_some() || fault == Fault::Refused;
+            let unsent = error.request.is_some() || fault.reason().is_unsent();
             let again = match error.request {
                 Some(request) => Some(request),
-                None if fault == Fault::Refused => copy.or_else(|| reclaim(head, upload.as_ref())),
+                None if unsent => copy.or_else(|| reclaim(head, upload.as_ref())),
                 // A copy that was made for a refusal must not be used for a retry.
                 None => copy.filter(|_| self.repeatable && fault != Fault::Response),
             };
@@ -260,15 +261,14 @@ impl<B: RequestBody> AttemptSettings<'_, B> {
                 Some(again) if is_reused && !fresh && unsent => (request, fresh) = (again, true),
                 // The server may have closed the connection while it was idle, which is not a failure.
                 Some(again) if is_reused && !fresh && self.may_resend => {
-                    let mut attempt = Attempt::new(picked.endpoint(), Reason::Broken, error.cause.into());
+                    let mut attempt = Attempt::new(picked.endpoint(), Reason::Broken, error.cause);
                     (attempt.begun, attempt.took) = (begun - self.begun, begun.elapsed());
                     *resent = Some(Box::new(attempt));
                     (request, fresh) = (again, true);
                 }
                 request => {
-                    let reason = if unsent { Reason::Connect } else { Reason::Broken };
-                    let outcome = fault.is_of_endpoint().then_some(Outcome::Failed);
-                    return Err(Failure { outcome, reason, cause: error.cause.into(), request });
+                    let reason = if unsent { Reason::Connect } else { fault.reason() };
+                    return Err(Failure { outcome: fault.outcome(), reason, cause: error.cause, request });
                 }
             }
         }
@@ -276,7 +276,7 @@ impl<B: RequestBody> AttemptSettings<'_, B> {
 
     /// Describes an attempt without a response in time. A caller that stopped sending its body is at fault itself.
     #[cold]
-    fn timed_out(
+    fn timed_out<B: RequestBody>(
         &self,
         limit: TimeLimit,
         begun: Instant,
@@ -299,19 +299,16 @@ impl<B: RequestBody> AttemptSettings<'_, B> {
     }
 
     /// Gets a connection; a new one if `fresh`.
-    async fn connect(
+    async fn connect<B>(
         &self,
         picked: &PickGuard,
         limit: Option<TimeLimit>,
         fresh: bool,
-    ) -> Result<PooledConnection<EndpointKey, B>, Failure<B>> {
-        let (key, endpoint) = (picked.key(), picked.endpoint());
-        let connecting = pin!(async {
-            match fresh {
-                false => self.pool.lease(key, endpoint.authority(), endpoint.socket(), self.bounds).await,
-                true => self.pool.lease_fresh(key, endpoint.authority(), endpoint.socket(), self.bounds).await,
-            }
-        });
+    ) -> Result<T::Connection, Failure<B>>
+    where
+        T: Transport<B>,
+    {
+        let connecting = pin!(self.transport.connect(picked.member(), self.bounds, fresh));
         let (outcome, reason, cause): (_, _, Cause) = match within(limit, connecting).await {
             Ok(Ok(connection)) => return Ok(connection),
             // A limit of this client, which is not the endpoint's fault.
@@ -325,13 +322,13 @@ impl<B: RequestBody> AttemptSettings<'_, B> {
     }
 
     /// Records what the response headers say about the endpoint.
-    fn classify(
+    fn classify<B, C: Connection>(
         self,
-        mut sent: Box<Sent<B>>,
+        mut sent: Box<Sent<B, C>>,
         mut picked: PickGuard,
         begun: Instant,
         resent: Resent,
-    ) -> AttemptResponse<B> {
+    ) -> AttemptResponse<B, C> {
         if self.bounded && load::is_refusal(&sent.response) {
             return AttemptResponse { sent, picked, refused: true, classifier: None, resent, begun };
         }

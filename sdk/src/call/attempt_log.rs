@@ -1,25 +1,30 @@
 //! The attempts of one call: which endpoints were tried, what failed, and whether another attempt is allowed.
 //!
-//! Picks endpoints that were not tried yet, and charges the retry budget. Used by [`super::retry_loop`] and by the code
-//! that opens connections or calls by other means: TCP, the tower layer and the adapters of other clients. The caller
-//! decides whether a request may be repeated.
+//! Picks endpoints that were not tried yet, and charges the retry budget. HTTP requests are sent by
+//! [`super::retry_loop`]; every other call gets its connection from [`AttemptLog::connect`].
 
-use std::time::Instant;
+use std::pin::pin;
+use std::sync::Arc;
+
+use http::{HeaderMap, HeaderValue, Method};
+use tokio::time::Instant;
+use tracing::Instrument as _;
 
 use super::classify::record_failure;
+use super::deadline::Deadline;
+use super::plan::CallPlan;
+use super::span::CallSpan;
 use super::telemetry;
-use crate::balance::{Balancer, PickGuard, PickRequest};
+use crate::balance::PickGuard;
+use crate::catalog::Member;
 use crate::endpoint::{EndpointKey, Outcome};
 use crate::error::{Attempt, CallError, Cause, Reason};
-use crate::retry::{ATTEMPTS_MAX, RetryBudget, may_try_another};
+use crate::retry::{ATTEMPT, may_try_another};
 
 pub(crate) struct AttemptLog<'a> {
-    balancer: &'a Balancer,
-    budget: &'a RetryBudget,
-    ask: PickRequest<'a>,
-    attempts_max: usize,
-    /// Whether an attempt that sent nothing counts towards `attempts_max`.
-    counts_unsent: bool,
+    plan: &'a CallPlan<'a>,
+    /// Whether each attempt has a connection of its own. Then one that sent nothing counts like any other.
+    for_connections: bool,
     /// Attempts that count, and how many of them sent nothing.
     pub(super) count: usize,
     pub(super) unsent: usize,
@@ -29,91 +34,160 @@ pub(crate) struct AttemptLog<'a> {
     /// Why the last attempt failed.
     pub(super) reason: Reason,
     /// Whether the budget refused another attempt.
-    pub(super) budget_spent: bool,
+    budget_spent: bool,
+}
+
+/// An attempt that has begun.
+pub(crate) struct OpenAttempt {
+    pub(crate) picked: PickGuard,
+    pub(crate) span: CallSpan,
+    pub(super) begun: Instant,
+    number: usize,
+}
+
+impl OpenAttempt {
+    /// Tells the server the number of the attempt, the remaining time and the trace.
+    pub(crate) fn describe(&self, method: &Method, headers: &mut HeaderMap, deadline: Option<Deadline>) {
+        if self.number > 1 {
+            headers.insert(ATTEMPT, HeaderValue::from(self.number));
+        }
+        if let Some(deadline) = deadline {
+            Deadline::write(deadline.left().unwrap_or_default(), headers);
+        }
+        self.span.sending(method, headers);
+    }
 }
 
 impl<'a> AttemptLog<'a> {
-    /// Starts the log of one call, which adds to the retry budget.
-    pub(crate) fn new(
-        balancer: &'a Balancer,
-        budget: &'a RetryBudget,
-        ask: &PickRequest<'a>,
-        attempts_max: usize,
-    ) -> Self {
-        budget.deposit();
-        Self {
-            balancer,
-            budget,
-            ask: *ask,
-            attempts_max: attempts_max.clamp(1, ATTEMPTS_MAX),
-            counts_unsent: true,
+    /// Starts the log of one request, which adds to the retry budget.
+    ///
+    /// # Errors
+    /// When the deadline has passed.
+    pub(crate) fn new(plan: &'a CallPlan<'a>) -> Result<Self, Box<CallError>> {
+        plan.destination.budget.deposit();
+        let mut log = Self {
+            plan,
+            for_connections: false,
             count: 0,
             unsent: 0,
-            tried: ask.tried().to_vec(),
+            tried: plan.ask.tried().to_vec(),
             failed: Vec::new(),
             reason: Reason::NoEndpoint,
             budget_spent: false,
+        };
+        if plan.limits.deadline.is_some_and(|deadline| deadline.left().is_none()) {
+            let cause = plan.balancer.explain().unwrap_or_else(|| "it passed before anything was sent".into());
+            return Err(log.refuse(Reason::Deadline, cause));
         }
+        Ok(log)
     }
 
-    /// Makes attempts that were not delivered count only towards the budget and the maximum for all calls.
-    pub(crate) fn for_requests(mut self) -> Self {
-        self.counts_unsent = false;
-        self
+    /// Makes this the log of a connection.
+    pub(super) fn for_connection(self) -> Self {
+        Self { for_connections: true, ..self }
     }
 
     /// Returns whether another attempt at an endpoint that was not tried yet is allowed, apart from the budget.
-    pub(crate) fn allows_another(&self) -> bool {
-        may_try_another(self.attempts_max, self.count, if self.counts_unsent { 0 } else { self.unsent })
+    pub(super) fn allows_another(&self) -> bool {
+        may_try_another(self.plan.retry.attempts(), self.count, if self.for_connections { 0 } else { self.unsent })
     }
 
     /// Charges the retry budget for another attempt; false when it is exhausted.
     pub(super) fn charge_budget(&self) -> bool {
-        let granted = self.budget.withdraw(Instant::now());
-        telemetry::retry(self.balancer, granted);
+        let granted = self.plan.destination.budget.withdraw(std::time::Instant::now());
+        telemetry::retry(self.plan.balancer, granted);
+        if !granted {
+            self.plan.destination.stats.budget_refused();
+        }
         granted
     }
 
-    /// Picks an endpoint that was not tried yet.
-    pub(super) fn pick(&self) -> Option<PickGuard> {
-        // `take_error` describes why no endpoint was available.
-        self.balancer.pick(&self.ask.without(&self.tried)).ok()
+    /// Returns whether the call has an attempt left, and the budget pays for it.
+    pub(super) fn grants_retry(&mut self) -> bool {
+        if !self.allows_another() {
+            return false;
+        }
+        self.budget_spent = !self.charge_budget();
+        !self.budget_spent
     }
 
-    /// Picks the endpoint of the next attempt; none when the call has failed.
-    pub(crate) fn next(&mut self) -> Option<PickGuard> {
-        if self.count > 0 {
-            if !self.allows_another() {
-                return None;
+    /// Picks an endpoint that was not tried yet and is below its maximum of calls in flight.
+    pub(crate) fn pick(&mut self) -> Option<PickGuard> {
+        let breaker = self.plan.breaker;
+        let (max, what) = match self.for_connections {
+            true => (breaker.connections_max.min(breaker.requests_max), "connections"),
+            false => (breaker.requests_max, "requests in flight"),
+        };
+        loop {
+            // `take_error` describes why no endpoint was available.
+            let picked = self.plan.balancer.pick(&self.plan.ask.without(&self.tried)).ok()?;
+            if picked.stats().in_flight() <= u64::from(max) {
+                return Some(picked);
             }
-            if !self.charge_budget() {
-                self.budget_spent = true;
-                return None;
+            let cause = format!("limit of {max} {what} to the endpoint reached");
+            let mut attempt = Attempt::new(picked.endpoint(), Reason::Overloaded, cause.into());
+            attempt.begun = self.plan.begun.elapsed();
+            self.record(picked.key(), attempt);
+            picked.release();
+        }
+    }
+
+    /// Picks the endpoint of a retry; none when the call has failed.
+    pub(crate) fn pick_again(&mut self) -> Option<PickGuard> {
+        self.grants_retry().then(|| self.pick())?.inspect(|_| self.plan.destination.stats.retried())
+    }
+
+    /// Counts an attempt at an endpoint.
+    pub(super) fn begin(&mut self, picked: PickGuard) -> OpenAttempt {
+        let span = self.plan.span.attempt(picked.endpoint(), self.count);
+        self.count += 1;
+        OpenAttempt { picked, span, begun: Instant::now(), number: self.count }
+    }
+
+    /// Tries `next` and further endpoints until `open` succeeds at one. `open` must deliver nothing, and its error
+    /// contains the outcome for the endpoint.
+    pub(crate) async fn connect<T, F>(
+        &mut self,
+        mut next: Option<PickGuard>,
+        mut open: impl FnMut(Arc<Member>) -> F,
+    ) -> Result<(T, OpenAttempt), Box<CallError>>
+    where
+        F: Future<Output = Result<T, (Outcome, Cause)>>,
+    {
+        while let Some(picked) = next.take() {
+            let attempt = self.begin(picked);
+            let opening = pin!(open(Arc::clone(attempt.picked.member())).instrument(attempt.span.0.clone()));
+            match Deadline::within(self.plan.limits.deadline, opening).await {
+                Some(Ok(opened)) => return Ok((opened, attempt)),
+                Some(Err((outcome, cause))) => {
+                    self.fail(attempt, outcome, Reason::Connect, cause);
+                    next = self.plan.retry.on_connect.then(|| self.pick_again()).flatten();
+                }
+                // A call that began shortly before its deadline is not the endpoint's fault.
+                None => self.note(&attempt, Reason::Deadline, "no connection in time".into()),
             }
         }
-        self.pick()
+        Err(self.take_error())
     }
 
-    /// Records the outcome of a failed attempt and releases its endpoint.
+    /// Records a failed attempt and its outcome for the endpoint.
     #[cold]
-    pub(crate) fn record_failure(&mut self, mut picked: PickGuard, outcome: Outcome, reason: Reason, cause: Cause) {
-        record_failure(&mut picked, outcome, reason);
-        self.count += 1;
+    pub(crate) fn fail(&mut self, mut attempt: OpenAttempt, outcome: Outcome, reason: Reason, cause: Cause) {
+        record_failure(&mut attempt.picked, outcome, reason);
+        self.note(&attempt, reason, cause);
+    }
+
+    /// Records a failed attempt without an outcome for the endpoint.
+    #[cold]
+    pub(crate) fn note(&mut self, open: &OpenAttempt, reason: Reason, cause: Cause) {
         self.unsent += usize::from(reason == Reason::Connect);
-        let attempt = Attempt::new(picked.endpoint(), reason, cause);
-        telemetry::attempt_failed(self.balancer, &attempt);
-        self.record(picked.key(), attempt);
-    }
-
-    /// Counts an attempt that its server did not deliver, like a refused connection. The caller records the outcome.
-    #[cfg(any(feature = "reqwest", feature = "tower"))]
-    #[cold]
-    pub(crate) fn record_undelivered(&mut self, picked: &PickGuard, undelivered: crate::load::Undelivered) {
-        self.count += 1;
-        self.unsent += 1;
-        let attempt = Attempt::new(picked.endpoint(), Reason::Connect, undelivered.to_string().into());
-        telemetry::attempt_failed(self.balancer, &attempt);
-        self.record(picked.key(), attempt);
+        let mut attempt = Attempt::new(open.picked.endpoint(), reason, cause);
+        (attempt.begun, attempt.took) = (open.begun - self.plan.begun, open.begun.elapsed());
+        if reason != Reason::Status {
+            open.span.failed(reason);
+            telemetry::attempt_failed(self.plan.balancer, &attempt);
+        }
+        self.record(open.picked.key(), attempt);
     }
 
     /// Counts an attempt whose request was sent again to the same endpoint.
@@ -123,30 +197,41 @@ impl<'a> AttemptLog<'a> {
         self.failed.push(attempt);
     }
 
-    /// Records a failed attempt. Its endpoint is not picked again.
+    /// Adds a failed attempt to the list. Its endpoint is not picked again.
     pub(super) fn record(&mut self, key: EndpointKey, attempt: Attempt) {
         self.reason = attempt.reason;
         self.tried.push(key);
         self.failed.push(attempt);
     }
 
-    /// Describes the failed call: every attempt, and the state of the catalog.
+    /// Ends a call that fails before its first attempt.
+    #[cold]
+    pub(super) fn refuse(&mut self, reason: Reason, cause: Cause) -> Box<CallError> {
+        self.reason = reason;
+        let mut error = self.take_error();
+        error.cause = Some(cause);
+        error
+    }
+
+    /// Ends a failed call, and describes every attempt and the state of the catalog.
     #[cold]
     pub(crate) fn take_error(&mut self) -> Box<CallError> {
-        let snapshot = self.balancer.snapshot();
+        self.plan.failed(self.reason);
+        let balancer = self.plan.balancer;
+        let snapshot = balancer.snapshot();
         Box::new(CallError {
             reason: self.reason,
             service: snapshot.service().clone(),
-            policy: self.balancer.policy().name(),
+            policy: balancer.policy().name(),
             known: snapshot.members().len(),
             healthy: snapshot.eligible_len() as usize,
             aside: snapshot.ejected_len(),
             index: snapshot.index(),
-            age: self.balancer.age(),
+            age: balancer.age(),
             attempts: std::mem::take(&mut self.failed),
             budget_spent: self.budget_spent,
-            deadline_left: None,
-            cause: self.balancer.explain(),
+            deadline_left: self.plan.limits.deadline.map(|deadline| deadline.left().unwrap_or_default()),
+            cause: balancer.explain(),
         })
     }
 }

@@ -23,7 +23,7 @@ static GRPC: HeaderName = HeaderName::from_static("grpc-timeout");
 /// Longer times are cut to this, so that their sum with the clock cannot overflow.
 const LONGEST: Duration = Duration::from_secs(30 * 24 * 3600);
 
-/// The time by which a call must have a response.
+/// The time by which a call must have its whole response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Deadline(Instant);
 
@@ -86,6 +86,14 @@ impl Deadline {
         let millis = HeaderValue::from(u64::try_from(left.as_millis()).unwrap_or(u64::MAX).max(1));
         headers.insert(&ENVOY, millis.clone());
         headers.insert(&TIMEOUT, millis);
+    }
+
+    /// Waits for `work`; none if there is a deadline and it passes first.
+    pub(crate) async fn within<F: Future>(deadline: Option<Self>, work: F) -> Option<F::Output> {
+        match deadline {
+            Some(deadline) => tokio::time::timeout_at(deadline.0, work).await.ok(),
+            None => Some(work.await),
+        }
     }
 
     /// Returns the deadline of the request that the current task serves, if there is one.

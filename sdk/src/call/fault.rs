@@ -2,11 +2,14 @@
 
 use std::error::Error as _;
 
+use crate::endpoint::Outcome;
+use crate::error::Reason;
 use crate::net::Upload;
 
 /// Who or what prevented a response.
+#[cfg_attr(not(feature = "reqwest"), allow(dead_code, reason = "only reqwest connects by itself"))]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Fault {
+pub(crate) enum Fault {
     /// The body of the request failed: the caller aborted it, or it was malformed.
     Caller,
     /// The endpoint refused the request without processing it, so that it is safe to repeat: the stream was refused, or
@@ -18,6 +21,10 @@ pub(super) enum Fault {
     Response,
     /// The endpoint ended this request only.
     Stream,
+    /// A client that connects by itself got no connection, so that nothing was sent.
+    Unreachable,
+    /// A timeout of such a client passed.
+    Timeout,
 }
 
 impl Fault {
@@ -38,8 +45,21 @@ impl Fault {
         }
     }
 
-    /// Returns whether the endpoint is at fault.
-    pub(super) fn is_of_endpoint(self) -> bool {
-        matches!(self, Self::Connection | Self::Stream)
+    /// Returns the outcome for the endpoint; none if it is not at fault.
+    pub(super) fn outcome(self) -> Option<Outcome> {
+        match self {
+            Self::Connection | Self::Stream | Self::Timeout => Some(Outcome::Failed),
+            Self::Unreachable => Some(Outcome::ConnectFailed),
+            Self::Caller | Self::Refused | Self::Response => None,
+        }
+    }
+
+    pub(super) fn reason(self) -> Reason {
+        match self {
+            Self::Caller => Reason::Request,
+            Self::Refused | Self::Unreachable => Reason::Connect,
+            Self::Connection | Self::Response | Self::Stream => Reason::Broken,
+            Self::Timeout => Reason::Timeout,
+        }
     }
 }

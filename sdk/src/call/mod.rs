@@ -1,8 +1,9 @@
 //! Calls to services: choosing an endpoint, sending the request, and retrying when an attempt fails.
 //!
-//! [`HttpService`] calls one service over HTTP. `service` finds the target of a call, `preparation` settles its
-//! deadline and limits, `retry_loop` runs the attempts and `attempt` sends one. [`Connector`] opens TCP connections for
-//! other protocols. The registry's rules are watched by `rules_watch`. For users see [`guide`].
+//! Every way to call takes one path. `destination` waits for the registry's first responses, `plan` applies rules and
+//! settings, and `attempt_log` picks endpoints and records failures. For HTTP, `retry_loop` runs the attempts over a
+//! `transport`; for connections, `attempt_log` does. [`HttpService`], [`Connector`] and the adapters are its fronts. For
+//! users see [`guide`].
 
 #[doc = include_str!("../../docs/retry.md")]
 pub mod guide {}
@@ -12,6 +13,7 @@ mod attempt_log;
 mod capacity_refusals;
 mod classify;
 mod deadline;
+mod destination;
 mod fault;
 mod hedge;
 mod histogram;
@@ -20,6 +22,7 @@ mod limiter;
 #[cfg(feature = "tower")]
 mod load_shed;
 mod normalize_request;
+mod plan;
 mod preparation;
 #[cfg(feature = "tower")]
 mod propagation;
@@ -29,15 +32,18 @@ mod retry_loop;
 mod rules_watch;
 mod service;
 mod settings;
+mod span;
 mod stats;
 mod tcp;
 mod telemetry;
+mod time_limits;
+mod trace_context;
+mod transport;
 mod upstream;
 
-#[cfg(any(feature = "reqwest", feature = "tower"))]
-pub(crate) use attempt_log::AttemptLog;
 pub use classify::{ResponseClassifier, is_grpc};
 pub use deadline::{Deadline, PropagatedContext, TIMEOUT};
+pub(crate) use destination::CallSource;
 pub use hedge::HedgeSettings;
 #[doc(hidden)]
 pub use histogram::Histogram;
@@ -48,18 +54,38 @@ pub use limit::{Gradient, LatencyWindow};
 pub use limiter::{Limiter, Permit};
 #[cfg(feature = "tower")]
 pub use load_shed::{LoadShed, LoadShedLayer};
+pub use plan::HashKey;
 #[cfg(feature = "tower")]
 pub use propagation::{Inbound, InboundLayer};
+pub use resolved_rules::TargetView;
 pub use response_body::ResponseBody;
 pub use rules_watch::RulesState;
 pub(crate) use rules_watch::{RulesWatch, ServiceRules};
-pub use service::{HashKey, HttpService};
+pub use service::HttpService;
 pub use settings::{BreakerSettings, HttpSettings};
 pub use stats::{CallCounts, CallStats, CallTotals, ServiceCallStats};
 pub use tcp::{ConnectSettings, Connector, ServiceStream};
 #[cfg(feature = "metrics")]
-pub use telemetry::{RETRIES, TRIES_FAILED};
+pub use telemetry::{CALL_DURATION, RETRIES, TRIES_FAILED};
+#[doc(hidden)]
+pub use time_limits::DefaultResponseTimeout;
+pub use trace_context::{TraceContext, TraceParent};
 
+#[cfg(feature = "tower")]
+pub(crate) use self::attempt_log::{AttemptLog, OpenAttempt};
+#[cfg(any(feature = "reqwest", feature = "tower"))]
+pub(crate) use self::{
+    destination::Destination,
+    plan::{CallPlan, Subject},
+    time_limits::TimeLimits,
+};
+#[cfg(feature = "reqwest")]
+pub(crate) use self::{
+    fault::Fault,
+    normalize_request::BoxedRequest,
+    transport::{Connection, SendFailure, Transport},
+    upstream::Upstream,
+};
 pub use crate::deprecated::call::*;
 // Only for our own programs.
 #[doc(hidden)]

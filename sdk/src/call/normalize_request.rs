@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use http::header::HOST;
 use http::uri::{Authority, PathAndQuery, Scheme};
-use http::{HeaderValue, Request, Uri, Version};
+use http::{HeaderValue, Method, Request, Uri, Version};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -17,15 +17,19 @@ use crate::net::{Protocol, ReplayBody, RequestBody, UploadStalled, has_header};
 
 /// A request between its attempts. In a box, because the future of a call would otherwise contain it several times, and
 /// every call copies its future.
-pub(super) type BoxedRequest<B> = Box<Request<ReplayBody<B>>>;
+pub(crate) type BoxedRequest<B> = Box<Request<ReplayBody<B>>>;
 
 /// Converts target and version for the protocol. Returns whether the endpoint's authority must be set as the host,
 /// because the application set none.
 pub(super) fn normalize_request<B>(request: &mut Request<B>, protocol: Protocol) -> Result<bool, Cause> {
+    let uri = request.uri();
+    if uri.authority().is_some() && uri.scheme().is_none() && request.method() != Method::CONNECT {
+        return Err("the path of the request does not begin with a slash".into());
+    }
     let own_host = match protocol {
         Protocol::Http1 => {
             *request.version_mut() = Version::HTTP_11;
-            let authority = request.uri().authority().map(|authority| HeaderValue::from_str(authority.as_str()));
+            let authority = request.uri().authority().map(|authority| HeaderValue::from_str(host_of(authority)));
             if let Some(authority) = authority {
                 request.headers_mut().entry(HOST).or_insert(authority?);
                 let path = request.uri().path_and_query().cloned().unwrap_or_else(|| PathAndQuery::from_static("/"));
@@ -37,6 +41,7 @@ pub(super) fn normalize_request<B>(request: &mut Request<B>, protocol: Protocol)
             *request.version_mut() = Version::HTTP_2;
             let host = request.headers_mut().remove(HOST);
             let authority = match (request.uri().authority(), host) {
+                (Some(authority), _) if authority.as_str().contains('@') => Some(host_of(authority).parse()?),
                 (Some(authority), _) => Some(authority.clone()),
                 (None, Some(host)) => Some(Authority::try_from(host.as_bytes())?),
                 (None, None) => None,
@@ -51,6 +56,11 @@ pub(super) fn normalize_request<B>(request: &mut Request<B>, protocol: Protocol)
         }
     };
     Ok(own_host)
+}
+
+/// Returns host and port without the user's name and password (RFC 9110, section 4.2.4).
+fn host_of(authority: &Authority) -> &str {
+    authority.as_str().rsplit('@').next().unwrap_or_default()
 }
 
 /// Sets the endpoint as the host of a request.

@@ -2,7 +2,8 @@
 //!
 //! A request whose deadline has passed gets a 504 without calling the handler, because its caller no longer waits.
 //! Otherwise the request's extensions contain the [`PropagatedContext`] and the [`Deadline`], if there is one, and
-//! every call that the handler makes in its own task inherits both. Works with any server of tower services.
+//! every call that the handler makes in its own task inherits both, and the [`TraceContext`]. Works with any server of
+//! tower services.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -11,8 +12,11 @@ use std::task::{Context, Poll};
 use http::{Request, Response, StatusCode};
 use tower_layer::Layer;
 use tower_service::Service;
+use tracing::Instrument as _;
 
 use super::deadline::PropagatedContext;
+use super::span::CallSpan;
+use super::trace_context::TraceContext;
 
 /// Wraps services in [`Inbound`].
 #[derive(Debug, Clone, Copy, Default)]
@@ -67,7 +71,11 @@ where
             request.extensions_mut().insert(deadline);
         }
         request.extensions_mut().insert(context);
-        Box::pin(context.scope(self.inner.call(request)))
+        let (trace, span) = (TraceContext::of(request.headers()), CallSpan::server(&request));
+        let handling = span.0.in_scope(|| self.inner.call(request)).instrument(span.0.clone());
+        Box::pin(async move {
+            context.scope(trace.scope(handling)).await.inspect(|response| span.answered(Some(response.status())))
+        })
     }
 }
 

@@ -2,13 +2,15 @@
 //!
 //! Built off the request path whenever rules change, and replaced as a whole. `route` decides what the rules say; this
 //! decides whether a target has a healthy endpoint, on which its failover depends. Built by `rules_watch`, used by
-//! `service`.
+//! `plan`.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use crate::balance::{Balancer, BalancerSettings, EndpointFilter, Policy};
 use crate::catalog::Snapshot;
+use crate::endpoint::Endpoint;
 use crate::error::Error;
 use crate::route::{Algorithm, Chosen, Rules, Target};
 use crate::watch::Watch;
@@ -22,6 +24,32 @@ pub struct ResolvedRules {
     // In the order of the rules' targets.
     targets: Vec<ResolvedTarget>,
     turn: AtomicU64,
+}
+
+/// A place that the calls to a service may go to.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct TargetView {
+    /// The service.
+    pub service: Arc<str>,
+    /// The name of the resolver's subset, if there is one.
+    pub subset: Option<String>,
+    /// Picks among the endpoints of the target.
+    pub balancer: Balancer,
+    /// Whether calls go there now. False for an unused failover target, and for a target whose failover is in use.
+    pub is_active: bool,
+}
+
+impl TargetView {
+    /// Returns whether an endpoint of the service is in the subset, and passes the application's filter.
+    #[must_use]
+    pub fn contains(&self, endpoint: &Endpoint) -> bool {
+        is_selected(&self.balancer, endpoint)
+    }
+}
+
+fn is_selected(balancer: &Balancer, endpoint: &Endpoint) -> bool {
+    balancer.settings().only.as_ref().is_none_or(|filter| filter.meets(endpoint))
 }
 
 struct ResolvedTarget {
@@ -80,12 +108,24 @@ impl ResolvedRules {
     #[must_use]
     pub fn serving_target(&self, target: usize) -> usize {
         let targets = self.rules.targets();
-        let is_healthy = |target: usize| self.targets[target].is_healthy(&targets[target]);
+        let is_healthy = |target: usize| self.targets[target].is_healthy();
         let failover = &targets[target].failover;
         match failover.is_empty() || is_healthy(target) {
             true => target,
             false => failover.iter().copied().find(|target| is_healthy(*target)).unwrap_or(target),
         }
+    }
+
+    /// Describes all targets.
+    pub(super) fn views(&self) -> Vec<TargetView> {
+        let active: Vec<usize> = self.rules.chosen_targets().map(|target| self.serving_target(target)).collect();
+        let views = self.rules.targets().iter().enumerate().map(|(position, target)| TargetView {
+            service: Arc::clone(&target.service),
+            subset: target.subset.as_ref().map(|subset| subset.name().to_owned()),
+            balancer: self.balancer(position).clone(),
+            is_active: active.contains(&position),
+        });
+        views.collect()
     }
 
     /// Returns the rules.
@@ -102,31 +142,29 @@ impl ResolvedRules {
 }
 
 impl ResolvedTarget {
-    fn is_healthy(&self, target: &Target) -> bool {
+    fn is_healthy(&self) -> bool {
         let snapshot = self.balancer.snapshot();
         // Before the first snapshot the chosen target is as good as any other.
         if snapshot.generation() == 0 {
             return true;
         }
         if snapshot.ejections().any() {
-            return has_healthy_endpoint(&snapshot, target);
+            return has_healthy_endpoint(&snapshot, &self.balancer);
         }
         let known = self.healthy.load(Relaxed);
         if known >> 1 == snapshot.generation() {
             return known & 1 == 1;
         }
-        let healthy = has_healthy_endpoint(&snapshot, target);
+        let healthy = has_healthy_endpoint(&snapshot, &self.balancer);
         self.healthy.store(snapshot.generation() << 1 | u64::from(healthy), Relaxed);
         healthy
     }
 }
 
 /// Returns whether a target has an endpoint that may be called and is not ejected.
-fn has_healthy_endpoint(snapshot: &Snapshot, target: &Target) -> bool {
+fn has_healthy_endpoint(snapshot: &Snapshot, balancer: &Balancer) -> bool {
     let now = snapshot.ejections().clock().coarse();
-    snapshot.eligible().any(|(_, member)| {
-        !member.stats().is_ejected(now) && target.subset.as_ref().is_none_or(|subset| subset.holds(member.endpoint()))
-    })
+    snapshot.eligible().any(|(_, member)| !member.stats().is_ejected(now) && is_selected(balancer, member.endpoint()))
 }
 
 fn target_settings(target: &Target, ring_size: (u32, u32), settings: &BalancerSettings) -> BalancerSettings {
@@ -142,7 +180,13 @@ fn target_settings(target: &Target, ring_size: (u32, u32), settings: &BalancerSe
     }
     if let Some(subset) = &target.subset {
         let part = subset.clone();
-        settings.only = Some(EndpointFilter::new(subset.definition(), move |endpoint| part.holds(endpoint)));
+        settings.only = Some(match settings.only {
+            None => EndpointFilter::new(subset.definition(), move |endpoint| part.holds(endpoint)),
+            Some(own) => {
+                let name = format!("{} and {}", own.name(), subset.definition());
+                EndpointFilter::new(&name, move |endpoint| own.meets(endpoint) && part.holds(endpoint))
+            }
+        });
     }
     settings
 }

@@ -1,18 +1,20 @@
 //! The body of a response. Until it ends, the call counts as in flight and its connection is not reused.
 
-use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::{fmt, io};
 
 use bytes::Bytes;
 use http::HeaderMap;
 use http_body::{Body, Frame, SizeHint};
 use http_body_util::{BodyExt, Collected};
-use hyper::body::Incoming;
+use tokio::time::{Sleep, sleep_until};
 
 use super::classify::ResponseClassifier;
+use super::deadline::Deadline;
 use super::limiter::Permit;
+use super::transport::Connection;
 use crate::balance::PickGuard;
 use crate::catalog::Member;
 use crate::endpoint::{Endpoint, EndpointKey, Outcome};
@@ -25,12 +27,19 @@ const READING: &str = "reading the body of a response";
 /// The body of an endpoint's response. When it has been read to its end, the connection returns to the pool and the
 /// call no longer counts as in flight. If it is dropped before, the connection is closed. The body of a 101 response
 /// counts until it is dropped: keep it together with the upgraded stream.
-pub struct ResponseBody<B: RequestBody>(Box<Parts<B>>);
+///
+/// Reading fails when the deadline of the call passes. The source of that error is an [`io::Error`] of the kind
+/// `TimedOut`.
+pub struct ResponseBody<B: RequestBody>(pub(super) CallBody<B, PooledConnection<EndpointKey, B>>);
+
+/// The body of a response over any transport.
+pub(crate) struct CallBody<B, C: Connection>(Box<Parts<B, C>>);
 
 /// In a box, because a response is moved many times.
-struct Parts<B> {
-    incoming: Incoming,
-    connection: Option<PooledConnection<EndpointKey, B>>,
+struct Parts<B, C: Connection> {
+    // None after the deadline.
+    incoming: Option<C::Body>,
+    connection: Option<C>,
     picked: Option<PickGuard>,
     member: Arc<Member>,
     // None when the outcome is already recorded.
@@ -39,28 +48,46 @@ struct Parts<B> {
     permit: Option<Permit>,
     // The request body, whose failure also ends the response.
     upload: Option<Upload<B>>,
+    timer: BodyTimer,
 }
 
-impl<B: RequestBody> ResponseBody<B> {
+impl<B: RequestBody, C: Connection> CallBody<B, C> {
     /// `connection` is none when it cannot be reused after an upgrade, `classifier` when the headers were conclusive.
     pub(super) fn new(
-        incoming: Incoming,
-        connection: Option<PooledConnection<EndpointKey, B>>,
+        incoming: C::Body,
+        connection: Option<C>,
         picked: PickGuard,
         classifier: Option<ResponseClassifier>,
         permit: Option<Permit>,
         upload: Option<Upload<B>>,
+        deadline: Option<Deadline>,
     ) -> Self {
-        let upgraded = connection.is_none();
-        let member = Arc::clone(picked.member());
+        let has_ended = incoming.is_end_stream() && connection.is_some();
+        let (incoming, member) = (Some(incoming), Arc::clone(picked.member()));
+        let timer = BodyTimer { deadline, sleep: None };
         let mut body =
-            Box::new(Parts { incoming, connection, picked: Some(picked), member, classifier, permit, upload });
-        if body.incoming.is_end_stream() && !upgraded {
+            Box::new(Parts { incoming, connection, picked: Some(picked), member, classifier, permit, upload, timer });
+        if has_ended {
             body.finish();
         }
         Self(body)
     }
+}
 
+/// The deadline of a body. Its timer starts when the reader first has to wait.
+struct BodyTimer {
+    deadline: Option<Deadline>,
+    sleep: Option<Pin<Box<Sleep>>>,
+}
+
+impl BodyTimer {
+    fn has_expired(&mut self, cx: &mut Context<'_>) -> bool {
+        let Some(deadline) = self.deadline else { return false };
+        self.sleep.get_or_insert_with(|| Box::pin(sleep_until(deadline.at()))).as_mut().poll(cx).is_ready()
+    }
+}
+
+impl<B: RequestBody> ResponseBody<B> {
     /// Reads the whole body.
     ///
     /// # Errors
@@ -84,11 +111,28 @@ impl<B: RequestBody> ResponseBody<B> {
     /// Returns the endpoint that responded.
     #[must_use]
     pub fn endpoint(&self) -> &Endpoint {
-        self.0.member.endpoint()
+        self.0.0.member.endpoint()
     }
 }
 
-impl<B: RequestBody> Parts<B> {
+impl<B: RequestBody, C: Connection> Parts<B, C> {
+    /// Returns the next frame, or an error instead of waiting beyond the deadline.
+    fn poll_in_time(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, BodyError<C>>>> {
+        if let Some(incoming) = &mut self.incoming {
+            let frame = Pin::new(incoming).poll_frame(cx);
+            if frame.is_ready() || !self.timer.has_expired(cx) {
+                return frame;
+            }
+        }
+        self.incoming = None;
+        let late = io::Error::new(io::ErrorKind::TimedOut, "the deadline of the call passed before the response ended");
+        Poll::Ready(Some(Err(C::body_error(late))))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.incoming.as_ref().is_some_and(Body::is_end_stream)
+    }
+
     fn finish(&mut self) {
         self.record_end(None);
         if let Some(connection) = self.connection.take() {
@@ -107,13 +151,15 @@ impl<B: RequestBody> Parts<B> {
     }
 }
 
-impl<B: RequestBody> Body for ResponseBody<B> {
-    type Data = Bytes;
-    type Error = hyper::Error;
+type BodyError<C> = <<C as Connection>::Body as Body>::Error;
 
-    fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
+impl<B: RequestBody, C: Connection> Body for CallBody<B, C> {
+    type Data = Bytes;
+    type Error = BodyError<C>;
+
+    fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
         let this = &mut *self.get_mut().0;
-        let frame = Pin::new(&mut this.incoming).poll_frame(cx);
+        let frame = this.poll_in_time(cx);
         if let Poll::Ready(Some(Ok(frame))) = &frame
             && let Some(trailers) = frame.trailers_ref()
         {
@@ -122,7 +168,7 @@ impl<B: RequestBody> Body for ResponseBody<B> {
         match &frame {
             Poll::Ready(None) => this.finish(),
             // Some readers check `is_end_stream` and never poll past the last frame.
-            Poll::Ready(Some(Ok(_))) if this.incoming.is_end_stream() => this.finish(),
+            Poll::Ready(Some(Ok(_))) if this.is_end_stream() => this.finish(),
             Poll::Ready(Some(Err(_))) => {
                 let by_caller = this.upload.as_ref().is_some_and(Upload::has_failed);
                 if let Some(mut picked) = this.picked.take()
@@ -138,16 +184,33 @@ impl<B: RequestBody> Body for ResponseBody<B> {
     }
 
     fn is_end_stream(&self) -> bool {
-        self.0.incoming.is_end_stream()
+        self.0.is_end_stream()
     }
 
     fn size_hint(&self) -> SizeHint {
-        self.0.incoming.size_hint()
+        self.0.incoming.as_ref().map(Body::size_hint).unwrap_or_default()
+    }
+}
+
+impl<B: RequestBody> Body for ResponseBody<B> {
+    type Data = Bytes;
+    type Error = hyper::Error;
+
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
+        Pin::new(&mut self.0).poll_frame(cx)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.0.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.0.size_hint()
     }
 }
 
 impl<B: RequestBody> fmt::Debug for ResponseBody<B> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ResponseBody").field("incoming", &self.0.incoming).finish_non_exhaustive()
+        f.debug_struct("ResponseBody").field("incoming", &self.0.0.incoming).finish_non_exhaustive()
     }
 }

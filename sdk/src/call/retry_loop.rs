@@ -16,32 +16,32 @@ use std::time::Duration;
 use http::header::EXPECT;
 use http::{HeaderValue, Request, Response, StatusCode};
 use http_body::Body;
-use hyper::body::Incoming;
 
 use super::attempt::{AttemptResponse, AttemptSettings, FailedAttempt, Sent};
-use super::attempt_log::AttemptLog;
+use super::attempt_log::{AttemptLog, OpenAttempt};
 use super::capacity_refusals::CapacityRefusals;
 use super::deadline::Deadline;
+use super::hedge::Hedges;
 use super::limiter::Permit;
 use super::normalize_request::{BoxedRequest, buffer_body, clone_request};
-use super::response_body::ResponseBody;
-use super::stats::CallStats;
+use super::plan::CallPlan;
+use super::response_body::CallBody;
 use super::telemetry;
-use super::upstream::CallTarget;
+use super::transport::{Connection, Transport};
 use crate::balance::PickGuard;
 use crate::catalog::Member;
-use crate::error::{Attempt, CallError, Cause, Reason};
+use crate::error::{Attempt, CallError, Reason};
 use crate::load::{self, BOUND_HEADER, LOAD_HEADER, Undelivered};
 use crate::net::{ReplayBody, RequestBody, has_header};
-use crate::retry::{ATTEMPT, Advice};
+use crate::retry::Advice;
 
 /// If a server asks for a longer pause, its response is returned instead of a retry.
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 
-pub(super) struct RetryLoop<'a, B: RequestBody> {
-    pub(super) target: &'a CallTarget<'a, B>,
-    pub(super) stats: &'a CallStats,
-    pub(super) settings: AttemptSettings<'a, B>,
+pub(crate) struct RetryLoop<'a, B, T: Transport<B>> {
+    pub(super) plan: &'a CallPlan<'a>,
+    pub(super) hedges: Option<&'a Hedges>,
+    pub(super) settings: AttemptSettings<'a, T>,
     pub(super) log: AttemptLog<'a>,
     /// None while it is being sent, and after a failure that allows no retry.
     pub(super) request: Option<BoxedRequest<B>>,
@@ -50,27 +50,24 @@ pub(super) struct RetryLoop<'a, B: RequestBody> {
     pub(super) refusals: CapacityRefusals<Arc<Member>>,
     pub(super) advice: Advice,
     /// A response that allows a retry, in case no better one arrives.
-    pub(super) last_response: Option<AttemptResponse<B>>,
+    pub(super) last_response: Option<AttemptResponse<B, T::Connection>>,
     pub(super) permit: Option<Permit>,
 }
 
-impl<B: RequestBody> RetryLoop<'_, B> {
+impl<B: RequestBody, T: Transport<B>> RetryLoop<'_, B, T> {
     /// Sends the request until there is a response to return or no further attempt is allowed.
-    pub(super) async fn run(&mut self) -> Result<Response<ResponseBody<B>>, Box<CallError>> {
-        let may_repeat = self.settings.repeatable || self.target.balancer.has_bounds();
+    pub(crate) async fn run(&mut self) -> Result<Response<CallBody<B, T::Connection>>, Box<CallError>> {
+        let may_repeat = self.settings.repeatable || self.plan.balancer.has_bounds();
         // A caller that waits for `100 Continue` sends its body only after the endpoint has seen the headers.
         let is_buffered = |request: &mut BoxedRequest<B>| {
             may_repeat && request.body().try_clone().is_none() && !request.headers().contains_key(EXPECT)
         };
         if let Some(request) = self.request.take_if(is_buffered) {
-            let (body_max, deadline) = (self.target.retry.body_max, self.settings.deadline);
+            let (body_max, deadline) = (self.plan.retry.body_max, self.settings.deadline);
             // Boxed, to keep the future of other calls small.
             match Box::pin(buffer_body(request, body_max, deadline, self.settings.response_timeout)).await {
                 Ok(request) => self.request = Some(request),
-                Err((reason, cause)) => {
-                    self.log.reason = reason;
-                    return Err(self.take_error(Some(cause)));
-                }
+                Err((reason, cause)) => return Err(self.log.refuse(reason, cause)),
             }
         }
         while let Some(picked) = self.next_endpoint().await {
@@ -80,27 +77,15 @@ impl<B: RequestBody> RetryLoop<'_, B> {
         }
         match self.last_response.take() {
             Some(response) => Ok(self.respond(response)),
-            None => Err(self.take_error(None)),
+            None => Err(self.log.take_error()),
         }
-    }
-
-    #[cold]
-    fn take_error(&mut self, cause: Option<Cause>) -> Box<CallError> {
-        let mut error = self.log.take_error();
-        error.deadline_left = self.settings.deadline.map(|deadline| deadline.left().unwrap_or_default());
-        error.cause = cause.or(error.cause);
-        error
     }
 
     /// Picks the endpoint of the next attempt; none when the call is over.
     async fn next_endpoint(&mut self) -> Option<PickGuard> {
         let is_retry = self.log.count > 0 && !self.passed_over;
         if is_retry {
-            if self.request.is_none() || self.advice.never || !self.log.allows_another() {
-                return None;
-            }
-            if !self.charge_budget() {
-                self.log.budget_spent = true;
+            if self.request.is_none() || self.advice.never || !self.log.grants_retry() {
                 return None;
             }
             if !pause(self.advice.everybody_after, self.settings.deadline).await {
@@ -114,14 +99,14 @@ impl<B: RequestBody> RetryLoop<'_, B> {
             None => return None,
         };
         if is_retry {
-            self.stats.retried();
+            self.plan.destination.stats.retried();
         }
         Some(picked)
     }
 
     /// Picks an endpoint again after all have been tried, since a failed one may have recovered after a pause.
     async fn pick_tried(&mut self) -> Option<PickGuard> {
-        let retry = self.target.retry;
+        let retry = self.plan.retry;
         if self.log.count >= retry.attempts() {
             return None;
         }
@@ -133,69 +118,42 @@ impl<B: RequestBody> RetryLoop<'_, B> {
         self.log.tried.clear();
         // From here on every attempt counts.
         self.log.unsent = 0;
-        self.pick()
+        self.log.pick()
     }
 
     /// Picks an endpoint that was not tried yet. After enough capacity refusals, or when no other endpoint is left, the
     /// least loaded of the refusing endpoints has to take the request.
     fn pick_or_take_refusing(&mut self) -> Option<PickGuard> {
         if self.refusals.allows_another_refusal()
-            && let Some(picked) = self.pick()
+            && let Some(picked) = self.log.pick()
         {
             return Some(picked);
         }
         let Some(member) = self.refusals.take_least_loaded() else {
             // Either no endpoint was left to pick, or the least loaded one has had its turn.
-            return if self.refusals.allows_another_refusal() { None } else { self.pick() };
+            return if self.refusals.allows_another_refusal() { None } else { self.log.pick() };
         };
-        let picked = self.target.balancer.hold(member);
-        if picked.stats().in_flight() <= u64::from(self.target.breaker.requests_max) {
+        let picked = self.plan.balancer.hold(member);
+        if picked.stats().in_flight() <= u64::from(self.plan.breaker.requests_max) {
             return Some(picked);
         }
         picked.release();
-        self.pick()
-    }
-
-    /// Picks an endpoint that was not tried yet and is below its maximum of requests in flight.
-    fn pick(&mut self) -> Option<PickGuard> {
-        loop {
-            let picked = self.log.pick()?;
-            let max = self.target.breaker.requests_max;
-            if picked.stats().in_flight() <= u64::from(max) {
-                return Some(picked);
-            }
-            let cause = format!("limit of {max} requests in flight to the endpoint reached");
-            let mut attempt = Attempt::new(picked.endpoint(), Reason::Overloaded, cause.into());
-            attempt.begun = self.settings.begun.elapsed();
-            self.log.record(picked.key(), attempt);
-            picked.release();
-        }
-    }
-
-    fn charge_budget(&self) -> bool {
-        let granted = self.log.charge_budget();
-        if !granted {
-            self.stats.budget_refused();
-        }
-        granted
+        self.log.pick()
     }
 
     /// Sends the request to an endpoint. Returns none when the loop continues; `request` decides whether it can.
-    async fn attempt(&mut self, picked: PickGuard) -> Option<AttemptResponse<B>> {
+    async fn attempt(&mut self, picked: PickGuard) -> Option<AttemptResponse<B, T::Connection>> {
         let mut request = self.request.take()?;
-        self.log.count += 1;
-        if self.log.count > 1 {
-            request.headers_mut().insert(ATTEMPT, HeaderValue::from(self.log.count as u64));
-        }
         self.settings.bounded = self.send_bound(&picked, &mut request);
-        let hedges = self.target.upstream.hedges.as_ref().filter(|_| self.settings.repeatable);
+        let open = self.log.begin(picked);
+        let hedges = self.hedges.filter(|_| self.settings.repeatable);
         let hedge = hedges.and_then(|hedges| Some((hedges.wait()?, clone_request(&request)?)));
         // A hedge takes the attempt that a second send would need.
         self.settings.may_resend = hedge.is_none() && self.log.allows_another();
         let mut result = match hedge {
-            None => self.settings.run(picked, request).await,
+            None => self.settings.run(open, request).await,
             // Boxed, to keep the future of other calls small.
-            Some((wait, copy)) => Box::pin(self.attempt_hedged(picked, request, wait, copy)).await,
+            Some((wait, copy)) => Box::pin(self.attempt_hedged(open, request, wait, copy)).await,
         };
         let resent = match &mut result {
             Ok(response) => response.resent.take(),
@@ -221,15 +179,15 @@ impl<B: RequestBody> RetryLoop<'_, B> {
     /// and the other attempt is cancelled.
     async fn attempt_hedged(
         &mut self,
-        mut picked: PickGuard,
+        mut open: OpenAttempt,
         request: BoxedRequest<B>,
         wait: Duration,
         mut copy: BoxedRequest<B>,
-    ) -> Result<AttemptResponse<B>, Box<FailedAttempt<B>>> {
-        let (settings, first_key) = (self.settings, picked.key());
+    ) -> Result<AttemptResponse<B, T::Connection>, Box<FailedAttempt<B>>> {
+        let (settings, first_key) = (self.settings, open.picked.key());
         let is_decided = Arc::new(AtomicBool::new(false));
-        picked.race(&is_decided);
-        let mut first = pin!(settings.run(picked, request));
+        open.picked.race(&is_decided);
+        let mut first = pin!(settings.run(open, request));
         if let Ok(result) = tokio::time::timeout(wait, &mut first).await {
             return result;
         }
@@ -237,17 +195,16 @@ impl<B: RequestBody> RetryLoop<'_, B> {
             return first.await;
         }
         self.log.tried.push(first_key);
-        let other = self.pick();
+        let other = self.log.pick();
         self.log.tried.retain(|key| *key != first_key);
         let Some(mut other) = other else { return first.await };
-        if !self.charge_budget() {
+        if !self.log.charge_budget() {
             other.release();
             return first.await;
         }
         other.race(&is_decided);
-        self.stats.hedged();
-        self.log.count += 1;
-        copy.headers_mut().insert(ATTEMPT, HeaderValue::from(self.log.count as u64));
+        self.plan.destination.stats.hedged();
+        let other = self.log.begin(other);
         // The capacity bound was that of the first endpoint.
         copy.headers_mut().remove(&BOUND_HEADER);
         let mut second = pin!(AttemptSettings { bounded: false, ..settings }.run(other, copy));
@@ -258,7 +215,7 @@ impl<B: RequestBody> RetryLoop<'_, B> {
         if result.as_ref().is_ok_and(|response| !response.refused && !self.allows_retry(response)) {
             is_decided.store(true, Relaxed);
             if is_second {
-                self.stats.hedge_won();
+                self.plan.destination.stats.hedge_won();
             }
             return result;
         }
@@ -288,7 +245,7 @@ impl<B: RequestBody> RetryLoop<'_, B> {
     /// Tells the server its capacity bound, where it is known and the request can be repeated after a refusal. Returns
     /// whether it did. A bound from the caller is removed, because it was meant for this process.
     fn send_bound(&self, picked: &PickGuard, request: &mut Request<ReplayBody<B>>) -> bool {
-        let bound = self.target.balancer.bound_of(picked).filter(|_| self.refusals.allows_another_refusal());
+        let bound = self.plan.balancer.bound_of(picked).filter(|_| self.refusals.allows_another_refusal());
         match bound.filter(|_| request.body().try_clone().is_some()) {
             Some(bound) => {
                 request.headers_mut().insert(BOUND_HEADER, HeaderValue::from(bound));
@@ -305,37 +262,30 @@ impl<B: RequestBody> RetryLoop<'_, B> {
 
     /// Returns whether a response allows a retry. For a request that may have been delivered, another attempt must be
     /// allowed as well.
-    fn allows_retry(&self, response: &AttemptResponse<B>) -> bool {
+    fn allows_retry(&self, response: &AttemptResponse<B, T::Connection>) -> bool {
         let sent = &response.sent;
         sent.copy.is_some()
             && (sent.undelivered.is_some() && self.settings.follows_undelivered
-                || self.log.allows_another() && self.follows_response(&sent.response))
-    }
-
-    /// Returns whether the policy repeats the request after a response, even if the request was delivered.
-    fn follows_response(&self, response: &Response<Incoming>) -> bool {
-        let (retry, headers) = (self.target.retry, response.headers());
-        self.settings.repeatable
-            && (retry.follows_answer(response.status().as_u16(), headers)
-                || retry.on_broken && load::is_broken(headers))
+                || self.log.allows_another()
+                    && self.plan.follows_response(sent.response.status(), sent.response.headers()))
     }
 
     /// Records a response that allows a retry, and keeps it.
     #[cold]
-    fn keep_response(&mut self, mut response: AttemptResponse<B>) {
+    fn keep_response(&mut self, mut response: AttemptResponse<B, T::Connection>) {
         let Sent { response: received, undelivered, .. } = &*response.sent;
         self.advice = Advice::of(received.headers());
         let reason = match undelivered {
             Some(Undelivered::Unreachable) => Reason::Connect,
             // A second round over servers that shed load would add to their load.
-            Some(_) if !self.follows_response(received) => Reason::Overloaded,
+            Some(_) if !self.plan.follows_response(received.status(), received.headers()) => Reason::Overloaded,
             _ => Reason::Status,
         };
         let cause = undelivered.map_or_else(|| format!("status {}", received.status().as_u16()), |why| why.to_string());
         let mut attempt = Attempt::new(response.picked.endpoint(), reason, cause.into());
         if undelivered.is_some() {
             self.log.unsent += 1;
-            telemetry::attempt_failed(self.target.balancer, &attempt);
+            telemetry::attempt_failed(self.plan.balancer, &attempt);
         }
         (attempt.begun, attempt.took) = (response.begun - self.settings.begun, response.begun.elapsed());
         self.log.record(response.picked.key(), attempt);
@@ -346,19 +296,19 @@ impl<B: RequestBody> RetryLoop<'_, B> {
     /// Records that a server refused the request because of its capacity bound. Returns the request, which no
     /// application has seen.
     #[cold]
-    fn refused(&mut self, refusal: AttemptResponse<B>) -> Option<BoxedRequest<B>> {
+    fn refused(&mut self, refusal: AttemptResponse<B, T::Connection>) -> Option<BoxedRequest<B>> {
         let AttemptResponse { sent, picked, begun, .. } = refusal;
         let Sent { response, connection, copy, .. } = *sent;
         let load = response.headers().get(LOAD_HEADER).and_then(load::read);
         let bound = response.headers().get(BOUND_HEADER).and_then(load::read_bound).unwrap_or(u32::MAX);
         if let Some(load) = load {
-            self.target.balancer.note_load(&picked, load);
+            self.plan.balancer.note_load(&picked, load);
         }
         let in_flight = load.map_or(u32::MAX, |load| load.in_flight);
         let cause = format!("the server has {in_flight} requests in flight and its bound is {bound}");
         let mut attempt = Attempt::new(picked.endpoint(), Reason::Overloaded, cause.into());
         (attempt.begun, attempt.took) = (begun - self.settings.begun, begun.elapsed());
-        telemetry::attempt_failed(self.target.balancer, &attempt);
+        telemetry::attempt_failed(self.plan.balancer, &attempt);
         self.log.record(picked.key(), attempt);
         self.log.count -= 1;
         self.refusals.record(Arc::clone(picked.member()), in_flight, picked.endpoint().weight_effective());
@@ -384,9 +334,9 @@ impl<B: RequestBody> RetryLoop<'_, B> {
         if !reason.is_unsent() {
             self.forget_refusal();
         }
-        telemetry::attempt_failed(self.target.balancer, &failed.attempt);
+        telemetry::attempt_failed(self.plan.balancer, &failed.attempt);
         self.log.record(failed.key, failed.attempt);
-        self.request = failed.request.filter(|_| self.passed_over || self.target.retry.follows(reason));
+        self.request = failed.request.filter(|_| self.passed_over || self.plan.retry.follows(reason));
     }
 
     /// Drops a kept response that calls the request undelivered, because a later attempt may have delivered it.
@@ -395,13 +345,13 @@ impl<B: RequestBody> RetryLoop<'_, B> {
     }
 
     /// Returns the response to the application. Its body holds the connection, the endpoint and the permit.
-    fn respond(&mut self, received: AttemptResponse<B>) -> Response<ResponseBody<B>> {
+    fn respond(&mut self, received: AttemptResponse<B, T::Connection>) -> Response<CallBody<B, T::Connection>> {
         let AttemptResponse { sent, picked, classifier, begun, .. } = received;
         let Sent { mut response, connection, upload, .. } = *sent;
         if let Some(load) = load::end_hop(&mut response) {
-            self.target.balancer.note_load(&picked, load);
+            self.plan.balancer.note_load(&picked, load);
         }
-        if let Some(hedges) = &self.target.upstream.hedges {
+        if let Some(hedges) = self.hedges {
             hedges.record(begun.elapsed(), picked.stats().clock().micros());
         }
         let permit = self.permit.take();
@@ -411,7 +361,9 @@ impl<B: RequestBody> RetryLoop<'_, B> {
         }
         let upgraded = response.status() == StatusCode::SWITCHING_PROTOCOLS;
         let connection = (!upgraded).then_some(connection);
-        response.map(|incoming| ResponseBody::new(incoming, connection, picked, classifier, permit, upload))
+        self.plan.answered(Some((response.status(), response.headers_mut())));
+        let deadline = self.settings.deadline;
+        response.map(|incoming| CallBody::new(incoming, connection, picked, classifier, permit, upload, deadline))
     }
 }
 

@@ -1,13 +1,15 @@
 //! Watches the registry's rules: one task per client, regardless of the number of services.
 //!
 //! There is one blocking query for each kind of config entry. When entries change, the rules of every called service
-//! are compiled and replaced in one step. A failure keeps the known entries. Run by the client, read by `service`.
+//! are compiled and replaced in one step. A failure keeps the known entries. Run by the client, read by `plan`.
 
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
+use callboard_proto::Index;
 use callboard_proto::api::config::ConfigShown;
 use callboard_proto::config_entry::{ConfigEntry, EntryKind};
 use parking_lot::Mutex;
@@ -17,9 +19,10 @@ use tracing::warn;
 
 use super::resolved_rules::{ResolvedRules, WatchService};
 use crate::balance::BalancerSettings;
-use crate::error::chain;
+use crate::error::{Cause, chain};
 use crate::registry::{ApiResponse, RegistryHandle};
 use crate::route::{Entries, RuleError, compile};
+use crate::watch::last_good_file::{LastGood, Store, Writer};
 use crate::watch::{BlockingQuery, BlockingQuerySettings, QueryLoop, Update, from_json, query_settings};
 
 /// The kinds of config entries that are followed.
@@ -29,6 +32,8 @@ const KINDS: [EntryKind; 4] =
 const REFUSED_PAUSE: Duration = Duration::from_secs(60);
 /// How long new rules wait for the snapshots of services that were not watched before.
 const SNAPSHOTS_MAX: Duration = Duration::from_secs(2);
+/// How long a silent registry is waited for before the cached rules apply.
+const CACHE_AFTER: Duration = Duration::from_millis(500);
 
 /// The state of the rules of a service.
 #[derive(Debug, Clone)]
@@ -50,10 +55,8 @@ pub(crate) struct ServiceRules {
     settings: BalancerSettings,
     resolved: ArcSwapOption<ResolvedRules>,
     state: watch::Sender<RulesState>,
-    // How long the first calls wait for the rules.
-    patience: Duration,
-    // Whether calls no longer wait.
-    asked: AtomicBool,
+    watch: Weak<RulesWatch>,
+    settled: AtomicBool,
 }
 
 impl std::fmt::Debug for ServiceRules {
@@ -63,16 +66,20 @@ impl std::fmt::Debug for ServiceRules {
 }
 
 impl ServiceRules {
-    /// Returns the rules, if there are any. The first calls wait until the registry has responded.
-    pub(crate) async fn known(&self) -> Option<Arc<ResolvedRules>> {
-        if !self.asked.load(Relaxed) {
+    /// Returns whether calls no longer wait for the rules.
+    pub(super) fn is_settled(&self) -> bool {
+        self.settled.load(Relaxed)
+    }
+
+    /// Waits for the rules, once the endpoints are known. Afterwards calls go to the service itself until they arrive.
+    pub(super) async fn settle(&self) {
+        if let Some(watch) = self.watch.upgrade() {
+            watch.ask_again(self);
             let mut state = self.state();
             let known = state.wait_for(|state| !matches!(state, RulesState::Unknown));
-            // Afterwards calls go to the service itself until the rules are known.
-            let _ = tokio::time::timeout(self.patience, known).await;
-            self.asked.store(true, Relaxed);
+            let _ = tokio::time::timeout(watch.patience, known).await;
         }
-        self.resolved()
+        self.settled.store(true, Relaxed);
     }
 
     /// Returns the rules, if there are any.
@@ -92,14 +99,26 @@ pub(crate) struct RulesWatch {
     patience: Duration,
     known: Mutex<Known>,
     changed: Notify,
+    /// Restarts the query of each kind.
+    again: [Notify; KINDS.len()],
+}
+
+type EntriesByKind = [Vec<ConfigEntry>; KINDS.len()];
+
+/// How much is known of the entries of a kind.
+#[derive(Default, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Progress {
+    #[default]
+    Waiting,
+    /// The registry is away, and there is no cache file.
+    Failed,
+    Known,
 }
 
 #[derive(Default)]
 struct Known {
-    /// The entries of each kind.
-    entries: [Vec<ConfigEntry>; KINDS.len()],
-    /// Whether the first query of each kind has finished.
-    queried: [bool; KINDS.len()],
+    entries: EntriesByKind,
+    progress: [Progress; KINDS.len()],
     services: Vec<Weak<ServiceRules>>,
 }
 
@@ -111,77 +130,123 @@ impl RulesWatch {
         datacenter: String,
         patience: Duration,
     ) -> Arc<Self> {
-        Arc::new(Self { registry, watch, datacenter, patience, known: Mutex::default(), changed: Notify::new() })
+        Arc::new(Self {
+            registry,
+            watch,
+            datacenter,
+            patience,
+            known: Mutex::default(),
+            changed: Notify::new(),
+            again: Default::default(),
+        })
     }
 
     /// Adds a service. `settings` are the application's balancer settings for it.
-    pub(crate) fn follow(&self, service: &str, settings: BalancerSettings) -> Arc<ServiceRules> {
+    pub(crate) fn follow(self: &Arc<Self>, service: &str, settings: BalancerSettings) -> Arc<ServiceRules> {
         let rules = Arc::new(ServiceRules {
             service: service.to_owned(),
             settings,
             resolved: ArcSwapOption::empty(),
             state: watch::Sender::new(RulesState::Unknown),
-            patience: self.patience,
-            asked: AtomicBool::new(false),
+            watch: Arc::downgrade(self),
+            settled: AtomicBool::new(false),
         });
         self.known.lock().services.push(Arc::downgrade(&rules));
         self.changed.notify_one();
         rules
     }
 
-    /// Runs until the token is cancelled.
-    pub(crate) async fn run(self: Arc<Self>, end: CancellationToken) {
+    /// Repeats the queries that found the registry away. It may be back, and have sent the endpoints before the rules.
+    fn ask_again(&self, waiting: &ServiceRules) {
+        for (progress, again) in self.known.lock().progress.iter_mut().zip(&self.again) {
+            if *progress == Progress::Failed {
+                *progress = Progress::Waiting;
+                again.notify_one();
+            }
+            if *progress == Progress::Waiting {
+                waiting.state.send_replace(RulesState::Unknown);
+            }
+        }
+    }
+
+    /// Runs until the token is cancelled. The entries are kept in `cache_dir`, for a start without the registry.
+    pub(crate) async fn run(self: Arc<Self>, cache_dir: Option<PathBuf>, end: CancellationToken) {
+        let store = cache_dir.map(|folder| Store::new(&folder, &self.datacenter, "config/rules"));
         let all = async {
-            let [a, b, c, d] = [0, 1, 2, 3].map(|kind_index| self.follow_kind(kind_index));
-            tokio::join!(a, b, c, d, self.follow_changes());
+            let cached = load(store.clone()).await;
+            let is_cached = cached.is_some();
+            self.known.lock().entries = cached.unwrap_or_default();
+            let use_cache = async {
+                if is_cached {
+                    tokio::time::sleep(CACHE_AFTER.min(self.patience / 2)).await;
+                    (0..KINDS.len()).for_each(|kind_index| self.apply(kind_index, None, Progress::Known));
+                }
+            };
+            let failed = if is_cached { Progress::Known } else { Progress::Failed };
+            let [a, b, c, d] = [0, 1, 2, 3].map(|kind_index| self.follow_kind(kind_index, failed));
+            let writer = store.map(|store| store.start(self.registry.tasks()));
+            tokio::join!(a, b, c, d, use_cache, self.follow_changes(writer));
         };
         end.run_until_cancelled(Box::pin(all)).await;
     }
 
-    async fn follow_kind(&self, kind_index: usize) {
+    /// `failed`: the progress while the registry is away.
+    async fn follow_kind(&self, kind_index: usize, failed: Progress) {
         let kind = KINDS[kind_index];
         let read = |response: &ApiResponse| {
             let shown: Vec<ConfigShown> = from_json(response)?;
             let entries: Vec<ConfigEntry> = shown.into_iter().map(|shown| shown.entry).collect();
             Ok((!entries.is_empty()).then_some(entries))
         };
-        let settings = BlockingQuerySettings { refused_pause: REFUSED_PAUSE, ..query_settings(&self.registry) };
-        let query = BlockingQuery::new(settings);
-        let mut query = QueryLoop::new(&self.registry, format!("/v1/config/{kind}"), query, read);
+        let start = || {
+            let settings = BlockingQuerySettings { refused_pause: REFUSED_PAUSE, ..query_settings(&self.registry) };
+            QueryLoop::new(&self.registry, format!("/v1/config/{kind}"), BlockingQuery::new(settings), read)
+        };
+        let mut query = start();
         loop {
-            match query.next().await {
-                Update::Changed(entries) => self.apply(kind_index, Some(entries.unwrap_or_default())),
-                Update::Unchanged => {}
-                // The last entries stay.
-                Update::Failed(_) => self.apply(kind_index, None),
+            tokio::select! {
+                update = query.next() => match update {
+                    Update::Changed(entries) => self.apply(kind_index, Some(entries.unwrap_or_default()), Progress::Known),
+                    Update::Unchanged => {}
+                    // The last entries stay.
+                    Update::Failed(error) if error.is_retryable() => self.apply(kind_index, None, failed),
+                    Update::Failed(_) => self.apply(kind_index, None, Progress::Known),
+                },
+                () = self.again[kind_index].notified() => query = start(),
             }
         }
     }
 
     /// Applies the entries of a kind; none: the query failed.
-    fn apply(&self, kind_index: usize, entries: Option<Vec<ConfigEntry>>) {
+    fn apply(&self, kind_index: usize, entries: Option<Vec<ConfigEntry>>, progress: Progress) {
         let mut known = self.known.lock();
-        let first = !std::mem::replace(&mut known.queried[kind_index], true);
-        let changed = entries.is_some_and(|entries| {
-            let changed = known.entries[kind_index] != entries;
-            known.entries[kind_index] = entries;
-            changed
-        });
-        drop(known);
-        if first || changed {
+        let has_advanced = progress > known.progress[kind_index];
+        known.progress[kind_index] = progress.max(known.progress[kind_index]);
+        let changed = entries.filter(|entries| *entries != known.entries[kind_index]);
+        if has_advanced || changed.is_some() {
             self.changed.notify_one();
+        }
+        if let Some(entries) = changed {
+            known.entries[kind_index] = entries;
         }
     }
 
     /// Compiles the rules after each change, one service after the other, so that the latest rules win.
-    async fn follow_changes(&self) {
+    async fn follow_changes(&self, writer: Option<Writer>) {
+        let mut saved = None;
         loop {
             self.changed.notified().await;
             let (entries, services) = {
                 let mut known = self.known.lock();
                 known.services.retain(|rules| rules.strong_count() > 0);
-                if !known.queried.iter().all(|queried| *queried) {
+                if known.progress.contains(&Progress::Waiting) {
                     continue;
+                }
+                if let Some(writer) = &writer
+                    && !known.progress.contains(&Progress::Failed)
+                    && saved.as_ref() != Some(&known.entries)
+                {
+                    save(writer, saved.insert(known.entries.clone()));
                 }
                 let entries: Entries = known.entries.iter().flatten().cloned().collect();
                 (entries, known.services.iter().filter_map(Weak::upgrade).collect::<Vec<_>>())
@@ -220,5 +285,20 @@ impl RulesWatch {
                 state.send_replace(RulesState::Refused(Arc::new(error)));
             }
         }
+    }
+}
+
+/// Reads the cache file; none if there is no usable one.
+async fn load(store: Option<Store>) -> Option<EntriesByKind> {
+    let store = store?;
+    let read = move || Ok::<_, Cause>(store.load()?.map(|file| serde_json::from_slice(&file.body)).transpose()?);
+    let loaded = tokio::task::spawn_blocking(read).await.ok()?;
+    loaded.inspect_err(|error| warn!(error = chain(&**error), "ignoring the cache file of the rules")).ok()?
+}
+
+fn save(writer: &Writer, entries: &EntriesByKind) {
+    match serde_json::to_vec(entries) {
+        Ok(body) => writer.write(LastGood::now(Index(0), body.into())),
+        Err(error) => warn!(%error, "could not encode the rules for the cache file"),
     }
 }

@@ -1,71 +1,66 @@
-//! The HTTP client of one service: what its calls share, and where each call goes.
-//!
-//! A call goes to the service itself or to where the registry's rules lead it. `preparation` and `retry_loop` carry it
-//! out.
+//! The HTTP client of one service, with the SDK's own connections.
 
 use std::collections::HashMap;
 use std::fmt;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use http::request::Parts;
 use http::{HeaderName, Request, Response};
 use parking_lot::RwLock;
-use tokio::time::Instant;
 
 use super::attempt::AttemptObserver;
 use super::attempt_log::AttemptLog;
+use super::destination::Destination;
 use super::limiter::Limiter;
-use super::normalize_request::BoxedRequest;
-use super::preparation::{PendingCall, boxed};
-use super::resolved_rules::ResolvedRules;
+use super::plan::{CallPlan, HashKey, Subject};
+use super::resolved_rules::TargetView;
 use super::response_body::ResponseBody;
-use super::rules_watch::{RulesState, ServiceRules};
+use super::rules_watch::RulesState;
 use super::settings::HttpSettings;
 use super::stats::CallStats;
-use super::upstream::{CallTarget, Upstream};
-use crate::balance::{Balancer, PickRequest, hash};
+use super::tcp::Connector;
+use super::time_limits::TimeLimits;
+use super::upstream::Upstream;
+use crate::balance::{Balancer, PickRequest};
 use crate::endpoint::EndpointKey;
 use crate::error::{CallError, Error, Reason};
-use crate::net::{Pool, RequestBody};
+use crate::net::{Pool, PoolSettings, Protocol, ReplayBody, RequestBody};
 use crate::retry::RetryBudget;
-use crate::route::CallView;
-
-/// The hash of a call for consistent hashing, in the extensions of its request.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct HashKey(pub u64);
-
-impl HashKey {
-    /// Returns the hash of a key, such as a user's name: `request.extensions_mut().insert(HashKey::of("user:7"))`.
-    #[must_use]
-    pub fn of(key: impl AsRef<[u8]>) -> Self {
-        Self(hash::key(key.as_ref()))
-    }
-}
 
 /// Calls one service over HTTP. Clones share the connection pool, the balancer and the retry budget. Build one per
 /// runtime, because a connection lives on the runtime that opened it.
+///
+/// With a balancer from [`crate::Client::balancer`], calls follow the registry's rules and count in the client's
+/// metrics, and the client stays alive.
+///
+/// ```no_run
+/// use callboard::balance::Policy;
+///
+/// # async fn example(client: &callboard::Client) -> Result<(), Box<dyn std::error::Error>> {
+/// let users = client.http::<String>("users", Policy::default())?;
+/// let response = users.send(http::Request::put("/users/7").body("Ada".to_owned())?).await?;
+/// println!("{} from {}", response.status(), response.body().endpoint().id());
+/// # Ok(())
+/// # }
+/// ```
 pub struct HttpService<B> {
     shared: Arc<Shared<B>>,
     hash_header: Option<HeaderName>,
 }
 
 struct Shared<B> {
-    /// None if the registry's rules are not followed.
-    rules: Option<Arc<ServiceRules>>,
-    balancer: Balancer,
-    /// Whether calls no longer wait for the registry's first responses.
-    answered: AtomicBool,
-    upstream: Upstream<B>,
+    destination: Destination,
+    upstream: PooledUpstream<B>,
     /// Other services to which rules lead.
-    other_upstreams: RwLock<HashMap<Arc<str>, Arc<Upstream<B>>>>,
-    budget: Arc<RetryBudget>,
-    stats: Arc<CallStats>,
+    other_upstreams: RwLock<HashMap<Arc<str>, Arc<PooledUpstream<B>>>>,
     settings: HttpSettings,
 }
+
+type PooledUpstream<B> = Upstream<Pool<EndpointKey, B>>;
 
 impl<B> Clone for HttpService<B> {
     fn clone(&self) -> Self {
@@ -75,7 +70,7 @@ impl<B> Clone for HttpService<B> {
 
 impl<B> fmt::Debug for HttpService<B> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("HttpService").field("balancer", &self.shared.balancer).finish_non_exhaustive()
+        f.debug_struct("HttpService").field("balancer", &self.shared.destination.balancer).finish_non_exhaustive()
     }
 }
 
@@ -89,20 +84,9 @@ impl<B: RequestBody> HttpService<B> {
     /// Builds a client over a balancer, with settings and a retry budget that may be shared.
     #[must_use]
     pub fn with(balancer: Balancer, settings: HttpSettings, budget: Arc<RetryBudget>) -> Self {
-        Self::following(None, balancer, settings, budget, Arc::default())
-    }
-
-    /// Builds a client whose calls follow rules, with counters that may be shared.
-    pub(crate) fn following(
-        rules: Option<Arc<ServiceRules>>,
-        balancer: Balancer,
-        settings: HttpSettings,
-        budget: Arc<RetryBudget>,
-        stats: Arc<CallStats>,
-    ) -> Self {
-        let (upstream, other_upstreams) = (Upstream::new(&settings), RwLock::default());
-        let answered = AtomicBool::new(false);
-        let shared = Shared { rules, balancer, answered, upstream, other_upstreams, budget, stats, settings };
+        let destination = Destination::new(balancer, budget);
+        let upstream = Upstream::new(&settings, Pool::new(settings.pool.clone()));
+        let shared = Shared { destination, upstream, other_upstreams: RwLock::default(), settings };
         Self { shared: Arc::new(shared), hash_header: None }
     }
 
@@ -116,13 +100,13 @@ impl<B: RequestBody> HttpService<B> {
     /// Returns the state of the registry's rules for the service; none when this client does not follow them.
     #[must_use]
     pub fn rules(&self) -> Option<RulesState> {
-        self.shared.rules.as_ref().map(|rules| rules.state().borrow().clone())
+        self.shared.destination.rules.as_ref().map(|rules| rules.state().borrow().clone())
     }
 
     /// Waits until the registry's rules are known, so that no call ignores them. Returns whether they are known in
     /// time. Returns true immediately when this client does not follow them.
     pub async fn rules_known(&self, timeout: Duration) -> bool {
-        let Some(rules) = &self.shared.rules else { return true };
+        let Some(rules) = &self.shared.destination.rules else { return true };
         let mut state = rules.state();
         let known = state.wait_for(|state| !matches!(state, RulesState::Unknown));
         matches!(tokio::time::timeout(timeout, known).await, Ok(Ok(_)))
@@ -131,7 +115,31 @@ impl<B: RequestBody> HttpService<B> {
     /// Returns the balancer.
     #[must_use]
     pub fn balancer(&self) -> &Balancer {
-        &self.shared.balancer
+        &self.shared.destination.balancer
+    }
+
+    /// Returns where calls go: the targets of the registry's rules, or else the service itself.
+    #[must_use]
+    pub fn targets(&self) -> Vec<TargetView> {
+        self.shared.destination.targets()
+    }
+
+    /// Returns a connector for other protocols with the same rules, settings, retry budget and counters.
+    #[must_use]
+    pub fn connector(&self) -> Connector {
+        Connector::to(self.shared.destination.clone(), self.shared.settings.clone())
+    }
+
+    /// Closes the idle connections to endpoints that the registry no longer lists, and to services that rules no longer
+    /// lead to.
+    #[doc(hidden)]
+    pub fn close_stale_connections(&self) {
+        close_removed(&self.shared.upstream, self.balancer());
+        let targets = self.targets();
+        self.shared.other_upstreams.write().retain(|service, upstream| {
+            let target = targets.iter().find(|target| target.service == *service);
+            target.inspect(|target| close_removed(upstream, &target.balancer)).is_some()
+        });
     }
 
     /// Returns the connection pool, to count or close connections.
@@ -144,7 +152,7 @@ impl<B: RequestBody> HttpService<B> {
     /// Returns the counters of calls, which may outlive this client.
     #[must_use]
     pub fn stats(&self) -> &Arc<CallStats> {
-        &self.shared.stats
+        &self.shared.destination.stats
     }
 
     /// Returns the concurrency limit, if the settings enable it.
@@ -183,12 +191,11 @@ impl<B: RequestBody> HttpService<B> {
 
     #[cold]
     fn invalid(&self, cause: String) -> Box<CallError> {
-        let (any, shared) = (PickRequest::any(), &self.shared);
-        let mut log = AttemptLog::new(&shared.balancer, &shared.budget, &any, 1);
-        log.reason = Reason::Request;
-        let mut error = log.take_error();
-        error.cause = Some(cause.into());
-        error
+        let Shared { destination, settings, .. } = &*self.shared;
+        destination.stats.begin();
+        let limits = TimeLimits::new(settings, None);
+        let plan = CallPlan::new(destination, None, settings, limits, Subject::Opaque(None), PickRequest::any());
+        AttemptLog::new(&plan).map_or_else(|late| late, |mut log| log.refuse(Reason::Request, cause.into()))
     }
 
     /// Sends a request as [`Self::send`] to the endpoint of a key, for hash policies.
@@ -213,7 +220,7 @@ impl<B: RequestBody> HttpService<B> {
         request: Request<B>,
         hash: Option<u64>,
     ) -> impl Future<Output = Result<Response<ResponseBody<B>>, Box<CallError>>> {
-        self.send_boxed(boxed(request), hash, None)
+        self.send_boxed(Box::new(request.into_parts()), hash, None)
     }
 
     /// Sends a request as [`Self::send_hashed`], and reports the endpoint of each attempt when it begins.
@@ -224,121 +231,53 @@ impl<B: RequestBody> HttpService<B> {
         hash: Option<u64>,
         observer: AttemptObserver<'_>,
     ) -> impl Future<Output = Result<Response<ResponseBody<B>>, Box<CallError>>> {
-        self.send_boxed(boxed(request), hash, Some(observer))
+        self.send_boxed(Box::new(request.into_parts()), hash, Some(observer))
     }
 
+    /// The request is in a box, because every call copies its future.
     async fn send_boxed(
         &self,
-        request: BoxedRequest<B>,
+        mut request: Box<(Parts, B)>,
         hash: Option<u64>,
         observer: Option<AttemptObserver<'_>>,
     ) -> Result<Response<ResponseBody<B>>, Box<CallError>> {
-        let shared = &*self.shared;
-        shared.stats.begin();
-        if !shared.answered.load(Relaxed) {
-            Box::pin(shared.first_answers()).await;
+        let Shared { destination, upstream, settings, .. } = &*self.shared;
+        let limits = TimeLimits::new(settings, Some(&request.0));
+        let rules = destination.begin(&limits).await;
+        let ask = hash.map_or_else(PickRequest::any, PickRequest::hash);
+        let plan =
+            CallPlan::new(destination, rules.as_deref(), settings, limits, Subject::Request(&mut request.0), ask);
+        let other = plan.other_service.map(|service| self.shared.other_upstream(service));
+        let upstream = other.as_deref().unwrap_or(upstream);
+        // Connections with HTTP/1.1 end by their idle timeout.
+        if settings.pool.protocol == Protocol::Http2 {
+            close_removed(upstream, plan.balancer);
         }
-        let (budget, stats) = (&*shared.budget, &*shared.stats);
-        let begun = Instant::now();
-        let call = PendingCall { request, hash, observer, begun, budget, stats };
-        let result = match shared.rules.as_ref().and_then(|rules| rules.resolved()) {
-            None => {
-                let target = shared.default_target();
-                // A block, because an async function would store the call twice.
-                let sending = async {
-                    let mut attempts = call.prepare(&target)?;
-                    attempts.run().await
-                };
-                sending.await
-            }
-            Some(rules) => shared.send_by_rules(&rules, call).await,
-        };
-        match &result {
-            Ok(_) => shared.stats.answered(begun),
-            Err(error) => shared.stats.failed(error.reason),
-        }
-        result
+        let body = if request.1.is_end_stream() { ReplayBody::empty() } else { ReplayBody::new(request.1) };
+        let request = Box::new(Request::from_parts(request.0, body));
+        let mut attempts = upstream.prepare(&plan, &upstream.pool, request, observer)?;
+        Ok(attempts.run().await?.map(ResponseBody))
     }
 }
 
-impl<B> Shared<B> {
-    /// Waits for the first snapshot of the service and for its rules. After the timeout the call proceeds, and its error
-    /// describes the state of the catalog.
-    #[cold]
-    async fn first_answers(&self) {
-        let rules = async {
-            if let Some(rules) = &self.rules {
-                rules.known().await;
-            }
-        };
-        let answers = async { tokio::join!(self.balancer.ready(), rules).0 };
-        let known = match self.settings.response_timeout {
-            Some(timeout) => tokio::time::timeout(timeout, answers).await.unwrap_or(false),
-            None => answers.await,
-        };
-        // Without a registry there is nothing to wait for.
-        self.answered.store(known || !self.balancer.has_source(), Relaxed);
-    }
-
-    /// Returns the target of calls that no rule leads elsewhere.
-    fn default_target(&self) -> CallTarget<'_, B> {
-        let settings = &self.settings;
-        CallTarget {
-            upstream: &self.upstream,
-            balancer: &self.balancer,
-            retry: &settings.retry,
-            breaker: settings.breaker,
-            connect_timeout: None,
-            response_timeout: settings.response_timeout,
-            call_timeout: settings.call_timeout,
-            classifier: settings.judge,
-        }
+/// Closes the connections of removed endpoints. Calls in flight on them finish.
+fn close_removed<B: RequestBody>(upstream: &PooledUpstream<B>, balancer: &Balancer) {
+    if let Some(listed) = upstream.changed_endpoints(balancer) {
+        upstream.pool.retain(|key| listed.contains(key));
     }
 }
 
 impl<B: RequestBody> Shared<B> {
-    /// Sends a call to where the rules lead it, with the changes that they define.
-    async fn send_by_rules(
-        &self,
-        resolved: &ResolvedRules,
-        mut call: PendingCall<'_, B>,
-    ) -> Result<Response<ResponseBody<B>>, Box<CallError>> {
-        let chosen = resolved.rules.choose(&CallView::of(&call.request), call.hash, resolved.next_turn());
-        call.hash = chosen.hash;
-        chosen.change_request(call.request.headers_mut());
-        if let Some(rewrite) = &chosen.action.rewrite {
-            rewrite.apply(call.request.uri_mut());
-        }
-        let (rule, balancer) = resolved.healthy_target(&chosen);
-        let other = match rule.service.eq_ignore_ascii_case(resolved.rules.service()) {
-            true => None,
-            false => Some(self.other_upstream(&rule.service)),
-        };
-        let mut target = self.default_target();
-        (target.upstream, target.balancer) = (other.as_deref().unwrap_or(&self.upstream), balancer);
-        target.retry = chosen.action.retry.as_ref().unwrap_or(target.retry);
-        target.connect_timeout = rule.connect_timeout;
-        let timeout = chosen.action.timeout.or(rule.request_timeout);
-        target.call_timeout = [target.call_timeout, timeout].into_iter().flatten().min();
-        let connections = rule.connections_max.unwrap_or(u32::MAX);
-        target.breaker.connections_max = target.breaker.connections_max.min(connections);
-        let mut response = call.prepare(&target)?.run().await?;
-        if chosen.changes_response() {
-            chosen.change_response(response.headers_mut());
-        }
-        Ok(response)
-    }
-
     /// Returns the upstream of another service, built by the first call to it.
-    fn other_upstream(&self, service: &Arc<str>) -> Arc<Upstream<B>> {
+    fn other_upstream(&self, service: &Arc<str>) -> Arc<PooledUpstream<B>> {
         if let Some(upstream) = self.other_upstreams.read().get(service) {
             return Arc::clone(upstream);
         }
         let mut upstreams = self.other_upstreams.write();
         let other = || {
-            let mut settings = self.settings.clone();
-            settings.pool.dialer = settings.pool.dialer.for_service(service);
-            Arc::new(Upstream::new(&settings))
+            let pool = &self.settings.pool;
+            let pool = Pool::new(PoolSettings { dialer: pool.dialer.for_service(service), ..pool.clone() });
+            Arc::new(Upstream::new(&self.settings, pool))
         };
         Arc::clone(upstreams.entry(Arc::clone(service)).or_insert_with(other))
     }

@@ -8,15 +8,19 @@ use super::limit::LimitSettings;
 use crate::net::PoolSettings;
 use crate::retry::RetryPolicy;
 
+/// The default of [`HttpSettings::response_timeout`].
+pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
+
 /// Settings of an [`crate::call::HttpService`].
 #[derive(Debug, Clone)]
 pub struct HttpSettings {
     /// The connection pool.
     pub pool: PoolSettings,
     /// The time from sending a request to its response headers; no limit if none. A call that exceeds it is not
-    /// retried: see [`RetryPolicy::per_try_timeout`].
+    /// retried: see [`RetryPolicy::per_try_timeout`]. A deadline of the request or a timeout of its route replaces
+    /// it. The default of 30 s also gives way to any other deadline, and does not apply to gRPC.
     pub response_timeout: Option<Duration>,
-    /// The time from the start of a call to its response headers, with all attempts and waits; none by default. The
+    /// The time from the start of a call to the end of its response, with all attempts and waits; none by default. The
     /// earliest of these counts: this timeout, a [`super::Deadline`] in the request's extensions, the deadline in its
     /// headers, and the deadline that the task inherits.
     pub call_timeout: Option<Duration>,
@@ -43,11 +47,22 @@ impl HttpSettings {
     }
 }
 
+impl HttpSettings {
+    /// Returns the settings of a front that leaves the wait for a response to its caller.
+    pub(crate) fn without_timeout(attempts_max: usize) -> Self {
+        Self {
+            response_timeout: None,
+            retry: RetryPolicy { attempts_max, ..RetryPolicy::default() },
+            ..Self::default()
+        }
+    }
+}
+
 impl Default for HttpSettings {
     fn default() -> Self {
         Self {
             pool: PoolSettings::default(),
-            response_timeout: Some(Duration::from_secs(30)),
+            response_timeout: Some(RESPONSE_TIMEOUT),
             call_timeout: None,
             retry: RetryPolicy::default(),
             hedge: None,

@@ -1,12 +1,13 @@
 //! Counters of the calls of one service, for metrics.
 //!
-//! A successful call costs two additions. Written by `service` and `retry_loop`.
+//! A successful call costs three additions.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
 use callboard_proto::api::traffic::{BOUNDS_US, Durations};
+use http::StatusCode;
 use tokio::time::Instant;
 
 use crate::error::Reason;
@@ -17,6 +18,8 @@ use crate::error::Reason;
 pub struct CallStats {
     calls: AtomicU64,
     answered: AtomicU64,
+    /// HTTP responses by the first digit of their status.
+    responses: [AtomicU64; 5],
     failed: [AtomicU64; Reason::ALL.len()],
     retries: AtomicU64,
     hedges: AtomicU64,
@@ -72,10 +75,17 @@ pub struct CallCounts {
     pub hedges_won: u64,
     /// Retries and hedges that the retry budget refused.
     pub refused_by_budget: u64,
+    responses: [u64; 5],
     failed: [u64; Reason::ALL.len()],
 }
 
 impl CallCounts {
+    /// Returns the numbers of HTTP responses with the status classes 1xx to 5xx.
+    #[must_use]
+    pub fn responses(&self) -> [u64; 5] {
+        self.responses
+    }
+
     /// Returns the number of calls that failed for a reason.
     #[must_use]
     pub fn failed(&self, reason: Reason) -> u64 {
@@ -104,6 +114,7 @@ impl CallStats {
             hedges: self.hedges.load(Relaxed),
             hedges_won: self.hedges_won.load(Relaxed),
             refused_by_budget: self.refused_by_budget.load(Relaxed),
+            responses: std::array::from_fn(|class| self.responses[class].load(Relaxed)),
             failed: std::array::from_fn(|position| self.failed[position].load(Relaxed)),
         }
     }
@@ -112,8 +123,12 @@ impl CallStats {
         self.calls.fetch_add(1, Relaxed);
     }
 
-    pub(super) fn answered(&self, begun: Instant) {
+    pub(super) fn answered(&self, begun: Instant, status: Option<StatusCode>) {
         self.answered.fetch_add(1, Relaxed);
+        if let Some(status) = status {
+            // Higher statuses count as server errors (RFC 9110, section 15).
+            self.responses[usize::from(status.as_u16() / 100).min(5) - 1].fetch_add(1, Relaxed);
+        }
         if let Some(durations) = &self.durations {
             let micros = begun.elapsed().as_micros();
             durations[BOUNDS_US.partition_point(|bound| u128::from(*bound) < micros)].fetch_add(1, Relaxed);

@@ -2,26 +2,30 @@
 //!
 //! Picks an endpoint and connects within a timeout; if that fails, tries another endpoint, since nothing was sent. The
 //! stream counts as in flight at its endpoint while it is open, and records the outcome: the first received byte is a
-//! success; a failed read or write, or an end without a byte, is a failure. Used by [`crate::Client::connect`] and by
-//! the connector for hyper.
+//! success; a failed read or write, or an end without a byte, is a failure. Used by [`crate::Client::connect`], the
+//! connector for hyper and the sidecar.
 
 use std::io;
+use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use http::Request;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::attempt_log::AttemptLog;
-use super::rules_watch::ServiceRules;
+use super::destination::Destination;
+use super::plan::{CallPlan, Subject};
+use super::resolved_rules::TargetView;
+use super::settings::HttpSettings;
+use super::time_limits::TimeLimits;
 use crate::balance::{Balancer, PickGuard, PickRequest};
+use crate::catalog::Member;
 use crate::endpoint::{Endpoint, Outcome};
-use crate::error::{CallError, Reason};
+use crate::error::CallError;
 use crate::net::{Dialer, Stream, open};
 use crate::retry::RetryBudget;
-use crate::route::CallView;
 
 /// Settings of a [`Connector`].
 #[derive(Debug, Clone)]
@@ -57,10 +61,8 @@ impl Default for ConnectSettings {
 /// ```
 #[derive(Debug, Clone)]
 pub struct Connector {
-    balancer: Balancer,
-    rules: Option<Arc<ServiceRules>>,
-    settings: ConnectSettings,
-    budget: Arc<RetryBudget>,
+    destination: Destination,
+    settings: HttpSettings,
 }
 
 impl Connector {
@@ -73,23 +75,25 @@ impl Connector {
     /// Builds a connector with settings and a retry budget that may be shared.
     #[must_use]
     pub fn with(balancer: Balancer, settings: ConnectSettings, budget: Arc<RetryBudget>) -> Self {
-        Self::following(balancer, None, settings, budget)
+        let mut calls = HttpSettings::without_timeout(settings.attempts_max);
+        (calls.pool.connect_timeout, calls.pool.dialer) = (settings.timeout, settings.dialer);
+        Self::to(Destination::new(balancer, budget), calls)
     }
 
-    /// Builds a connector whose connections follow rules.
-    pub(crate) fn following(
-        balancer: Balancer,
-        rules: Option<Arc<ServiceRules>>,
-        settings: ConnectSettings,
-        budget: Arc<RetryBudget>,
-    ) -> Self {
-        Self { balancer, rules, settings, budget }
+    pub(super) fn to(destination: Destination, settings: HttpSettings) -> Self {
+        Self { destination, settings }
+    }
+
+    /// Returns where connections go: the targets of the registry's rules, or else the service itself.
+    #[must_use]
+    pub fn targets(&self) -> Vec<TargetView> {
+        self.destination.targets()
     }
 
     /// Returns the balancer.
     #[must_use]
     pub fn balancer(&self) -> &Balancer {
-        &self.balancer
+        &self.destination.balancer
     }
 
     /// Opens a connection to an endpoint. The first connection waits for the registry's first response:
@@ -98,32 +102,36 @@ impl Connector {
     /// # Errors
     /// [`CallError`] when no connection could be opened; nothing was sent then.
     pub async fn connect(&self, ask: &PickRequest<'_>) -> Result<ServiceStream, Box<CallError>> {
-        self.balancer.ready().await;
-        let rules = self.rules.as_ref().map(|rules| (rules, Request::new(())));
-        let resolved = match &rules {
-            Some((rules, _)) => rules.known().await,
-            None => None,
+        let (stream, picked) = self.connect_with(ask, None, |stream| std::future::ready(Ok(stream))).await?;
+        Ok(ServiceStream { stream, picked, written: false, recorded: Recorded::Nothing })
+    }
+
+    /// Opens a connection for the client at `source`, and passes it to `opening`. If that fails, another endpoint is
+    /// tried, so it must send nothing of the client's. The caller records the outcome with the guard.
+    #[doc(hidden)]
+    pub async fn connect_with<T, F: Future<Output = io::Result<T>>>(
+        &self,
+        ask: &PickRequest<'_>,
+        source: Option<IpAddr>,
+        opening: impl Fn(Stream) -> F,
+    ) -> Result<(T, PickGuard), Box<CallError>> {
+        let Self { destination, settings } = self;
+        let limits = TimeLimits::new(settings, None);
+        let rules = destination.begin(&limits).await;
+        let plan = CallPlan::new(destination, rules.as_deref(), settings, limits, Subject::Opaque(source), *ask);
+        let other = plan.other_service.map(|service| settings.pool.dialer.for_service(service));
+        let (dialer, timeout, opening) =
+            (other.as_ref().unwrap_or(&settings.pool.dialer), plan.connect_timeout, &opening);
+        let dial = |member: Arc<Member>| async move {
+            let stream = open(dialer, member.endpoint().authority(), member.endpoint().socket(), timeout).await;
+            let stream = stream.map_err(|error| (Outcome::ConnectFailed, error.into()))?;
+            opening(stream).await.map_err(|error| (Outcome::Failed, error.into()))
         };
-        // TCP has no request to match, so only rules without conditions apply.
-        let chosen = resolved.as_deref().zip(rules.as_ref()).map(|(resolved, (_, request))| {
-            let chosen = resolved.rules.choose(&CallView::of(request), ask.hashed(), resolved.next_turn());
-            resolved.healthy_target(&chosen)
-        });
-        let (balancer, timeout) = match chosen {
-            Some((rule, balancer)) => (balancer, rule.connect_timeout),
-            None => (&self.balancer, None),
-        };
-        let timeout = timeout.unwrap_or(self.settings.timeout);
-        let mut log = AttemptLog::new(balancer, &self.budget, ask, self.settings.attempts_max);
-        loop {
-            let Some(picked) = log.next() else { return Err(log.take_error()) };
-            let endpoint = picked.endpoint();
-            let settings = &self.settings;
-            match open(&settings.dialer, endpoint.authority(), endpoint.socket(), timeout).await {
-                Ok(stream) => return Ok(ServiceStream { stream, picked, written: false, recorded: Recorded::Nothing }),
-                Err(error) => log.record_failure(picked, Outcome::ConnectFailed, Reason::Connect, error.into()),
-            }
-        }
+        let mut log = AttemptLog::new(&plan)?.for_connection();
+        let first = log.pick();
+        let (opened, attempt) = log.connect(first, dial).await?;
+        plan.answered(None);
+        Ok((opened, attempt.picked))
     }
 }
 

@@ -1,9 +1,10 @@
-//! Log events and counters for rare events of calls: failed attempts and retries.
+//! Log events and metrics that are recorded at once: failed attempts, retries and the durations of calls.
 //!
-//! Events of every call are counted in [`crate::endpoint::EndpointStats`] and read from there.
+//! Other events are counted in [`crate::endpoint::EndpointStats`] and read from there.
 
 #[cfg(feature = "metrics")]
-use metrics::counter;
+use metrics::{counter, histogram};
+use tokio::time::Instant;
 
 use crate::balance::Balancer;
 use crate::error::Attempt;
@@ -14,6 +15,17 @@ pub const TRIES_FAILED: &str = "callboard_client_tries_failed_total";
 /// Counter by `service`, `policy` and `granted` (`true`, `false`): retries requested from the retry budget.
 #[cfg(feature = "metrics")]
 pub const RETRIES: &str = "callboard_client_retries_total";
+/// Histogram by `service` and `policy`: seconds from the start of a call to its response headers, connection or failure.
+#[cfg(feature = "metrics")]
+pub const CALL_DURATION: &str = "callboard_client_call_duration_seconds";
+
+/// Reports the duration of a call.
+#[cfg_attr(not(feature = "metrics"), allow(unused_variables, reason = "there is no recorder"))]
+pub(super) fn call_ended(balancer: &Balancer, begun: Instant) {
+    #[cfg(feature = "metrics")]
+    histogram!(CALL_DURATION, "service" => balancer.snapshot().service().clone(), "policy" => balancer.policy().name())
+        .record(begun.elapsed());
+}
 
 /// Reports a failed attempt.
 #[cold]

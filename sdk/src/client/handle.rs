@@ -12,7 +12,9 @@ use tracing::warn;
 use super::base::{Base, api_settings};
 use super::watched_services::{WatchedServices, join_group};
 use crate::balance::{Balancer, BalancerSettings};
-use crate::call::{CallStats, CallTotals, HttpService, HttpSettings, RulesWatch, ServiceCallStats, ServiceRules};
+use crate::call::{
+    CallSource, CallStats, CallTotals, HttpService, HttpSettings, RulesWatch, ServiceCallStats, ServiceRules,
+};
 use crate::config::ClientBuilder;
 use crate::error::Error;
 use crate::net::RequestBody;
@@ -48,8 +50,35 @@ struct Started {
     rules: OnceLock<(Arc<RulesWatch>, DropGuard)>,
     // Ends the task that sends traffic summaries, which starts with the first watch.
     traffic: OnceLock<DropGuard>,
-    // The rules that adapters follow, by service and settings.
-    followed: Mutex<HashMap<String, Arc<ServiceRules>>>,
+    // The rules that calls follow, by lower-case service and settings.
+    followed: Mutex<HashMap<(String, String), Arc<ServiceRules>>>,
+}
+
+/// A client as its balancers hold it.
+struct Calls {
+    client: Client,
+    /// Runs the watch of the rules, because an adapter may be built outside of a runtime.
+    runtime: Option<Handle>,
+    /// Keeps alive what the balancer kept before.
+    _original: Balancer,
+}
+
+impl CallSource for Calls {
+    fn rules(&self, balancer: &Balancer) -> Option<Arc<ServiceRules>> {
+        let Self { client, runtime, .. } = self;
+        if !client.base.config.follow_rules {
+            return None;
+        }
+        let _runtime = runtime.as_ref().map(Handle::enter);
+        let (snapshot, settings) = (balancer.snapshot(), balancer.settings());
+        let key = (snapshot.service().to_ascii_lowercase(), format!("{settings:?}"));
+        let follow = || client.rules().follow(snapshot.service(), settings.clone());
+        Some(Arc::clone(client.started.followed.lock().entry(key).or_insert_with(follow)))
+    }
+
+    fn stats(&self, balancer: &Balancer) -> Arc<CallStats> {
+        self.client.started.watched.call_stats(balancer, &self.client.base)
+    }
 }
 
 impl Owner for Client {
@@ -171,7 +200,8 @@ impl Client {
     }
 
     /// Returns the balancer of a service with a policy or complete settings; the same one for equal settings. It is
-    /// updated until the client is shut down or [`Self::forget`] is called.
+    /// updated until the client is shut down or [`Self::forget`] is called. It keeps the client alive, and an adapter
+    /// that is built over it follows the registry's rules.
     ///
     /// # Errors
     /// As [`Self::watch`].
@@ -184,7 +214,7 @@ impl Client {
         }
         let balancer = handle.balancer(settings);
         self.started.watched.keep(key, handle);
-        Ok(balancer.keeping(self.started.clone()))
+        Ok(self.adopt(balancer))
     }
 
     /// Returns an HTTP client of a service, with default settings and its own connections. Its calls follow the
@@ -212,23 +242,14 @@ impl Client {
         http: HttpSettings,
         budget: Arc<RetryBudget>,
     ) -> Result<HttpService<B>, Error> {
-        let settings = settings.into();
-        let balancer = self.balancer(service, settings.clone())?;
-        let stats = self.call_stats(&balancer);
-        let rules = self.base.config.follow_rules.then(|| self.rules().follow(service, settings));
-        Ok(HttpService::following(rules, balancer, http, budget, stats))
+        Ok(HttpService::with(self.balancer(service, settings)?, http, budget))
     }
 
-    /// Returns the registry's rules for a service, which all adapters with equal settings share; none if the client does
-    /// not follow them.
-    pub(crate) fn service_rules(&self, service: &str, settings: &BalancerSettings) -> Option<Arc<ServiceRules>> {
-        if !self.base.config.follow_rules {
-            return None;
-        }
-        let key = format!("{}/{settings:?}", service.to_ascii_lowercase());
-        let mut followed = self.started.followed.lock();
-        let rules = followed.entry(key).or_insert_with(|| self.rules().follow(service, settings.clone()));
-        Some(Arc::clone(rules))
+    /// Makes calls over a balancer follow this client's rules and count in its metrics.
+    pub(crate) fn adopt(&self, balancer: Balancer) -> Balancer {
+        let source: Box<dyn CallSource> =
+            Box::new(Calls { client: self.clone(), runtime: Handle::try_current().ok(), _original: balancer.clone() });
+        balancer.keeping(Arc::new(source))
     }
 
     /// Returns the watch of the registry's rules, whose task starts with the first HTTP client.
@@ -244,16 +265,10 @@ impl Client {
             let patience = self.base.config.discover_timeout;
             let rules = RulesWatch::new(self.base.registry.clone(), Box::new(watch), datacenter, patience);
             let end = self.base.registry.shutdown().child_token();
-            self.base.registry.tasks().spawn(Arc::clone(&rules).run(end.clone()));
+            self.base.registry.tasks().spawn(Arc::clone(&rules).run(self.base.config.cache_dir.clone(), end.clone()));
             (rules, end.drop_guard())
         });
         rules
-    }
-
-    /// Returns the counters of the calls over a balancer, which `Client::report_metrics` reports. One service with one
-    /// policy has one set of counters.
-    pub(crate) fn call_stats(&self, balancer: &Balancer) -> Arc<CallStats> {
-        self.started.watched.call_stats(balancer, &self.base)
     }
 
     /// Returns the counters of all calls.
@@ -284,8 +299,10 @@ impl Client {
 
     /// Stops updating the balancers of a service. Its watches continue while there are handles.
     pub fn forget(&self, service: &str) {
-        self.services.lock().remove(&service.to_ascii_lowercase());
-        self.started.watched.forget(&service.to_ascii_lowercase());
+        let key = service.to_ascii_lowercase();
+        self.started.watched.forget(&key);
+        self.started.followed.lock().retain(|(service, _), _| *service != key);
+        self.services.lock().remove(&key);
     }
 
     fn watch_handle(&self, service: &str) -> Result<(String, Arc<WatchHandle>), Error> {

@@ -74,9 +74,8 @@ impl Client {
     /// As [`Client::watch`], and [`Error::Call`] when no connection could be opened.
     pub async fn connect(&self, service: &str) -> Result<ServiceStream, Error> {
         let balancer = self.balancer(service, Policy::default())?;
-        let rules = self.service_rules(service, balancer.settings());
         let budget = Arc::clone(self.retry_budget());
-        let connector = Connector::following(balancer, rules, ConnectSettings::default(), budget);
+        let connector = Connector::with(balancer, ConnectSettings::default(), budget);
         Ok(connector.connect(&PickRequest::any()).await?)
     }
 }

@@ -17,6 +17,8 @@ use crate::directory::Directory;
 use crate::error::Error;
 use crate::retry::RetryBudget;
 
+const NAME: &str = "hyper::Connector";
+
 /// Opens connections by URI for `hyper_util::client::legacy::Client`; clones share the directory and the retry budget.
 /// The endpoint's port replaces the one of the URI. A host that is not a service is refused.
 ///
@@ -54,7 +56,25 @@ impl Connector {
     /// Builds a connector with settings and a retry budget that may be shared.
     #[must_use]
     pub fn with(directory: impl Into<Directory>, settings: ConnectSettings, budget: Arc<RetryBudget>) -> Self {
-        Self { shared: Arc::new(Shared { directory: directory.into(), settings, budget }) }
+        let directory = directory.into();
+        if let Err(error) = directory.refuse_hashing(NAME) {
+            tracing::warn!(%error, "connections go to any endpoint");
+        }
+        Self { shared: Arc::new(Shared { directory, settings, budget }) }
+    }
+
+    /// Builds a connector as [`Self::with`], and refuses what that only warns of.
+    ///
+    /// # Errors
+    /// [`Error::Config`] for a hash policy.
+    pub fn try_with(
+        directory: impl Into<Directory>,
+        settings: ConnectSettings,
+        budget: Arc<RetryBudget>,
+    ) -> Result<Self, Error> {
+        let directory = directory.into();
+        directory.refuse_hashing(NAME)?;
+        Ok(Self::with(directory, settings, budget))
     }
 }
 
@@ -76,8 +96,7 @@ impl tower_service::Service<Uri> for Connector {
                 reason: format!("{host:?} is not a service; expected NAME or NAME.service.consul"),
             })?;
             let balancer = shared.directory.balancer(service)?;
-            let (rules, settings) = (shared.directory.rules(service), shared.settings.clone());
-            let connector = call::Connector::following(balancer, rules, settings, Arc::clone(&shared.budget));
+            let connector = call::Connector::with(balancer, shared.settings.clone(), Arc::clone(&shared.budget));
             Ok(HttpStream(TokioIo::new(connector.connect(&PickRequest::any()).await?)))
         })
     }

@@ -1,8 +1,8 @@
 //! The names and descriptions of the metrics that a [`super::Reporter`] records.
 
-use metrics::{Unit, describe_counter, describe_gauge};
+use metrics::{Unit, describe_counter, describe_gauge, describe_histogram};
 
-use crate::call::{RETRIES, TRIES_FAILED};
+use crate::call::{CALL_DURATION, RETRIES, TRIES_FAILED};
 
 /// Counter by `service`: endpoints picked, one for each attempt.
 pub const PICKS: &str = "callboard_client_picks_total";
@@ -21,6 +21,8 @@ pub const CALLS_FAILED: &str = "callboard_client_calls_failed_total";
 pub const HEDGES: &str = "callboard_client_hedges_total";
 /// Counter by `service` and `policy`: hedges that responded first.
 pub const HEDGES_WON: &str = "callboard_client_hedges_won_total";
+/// Counter by `service`, `policy` and `class` (`1xx` to `5xx`): calls with an HTTP response.
+pub const RESPONSES: &str = "callboard_client_responses_total";
 /// Counter by `service`: ejections of endpoints.
 pub const EJECTIONS: &str = "callboard_client_ejections_total";
 /// Gauge by `service`: calls in flight.
@@ -44,6 +46,8 @@ pub fn describe() {
     describe_counter!(HEDGES_WON, "hedges that responded first");
     describe_counter!(EJECTIONS, "ejections of endpoints");
     describe_counter!(RETRIES, "retries requested from the retry budget");
+    describe_counter!(RESPONSES, "calls with an HTTP response, by status class");
+    describe_histogram!(CALL_DURATION, Unit::Seconds, "time until a call had its response headers or failed");
     describe_gauge!(IN_FLIGHT, "calls in flight");
     describe_gauge!(ENDPOINTS, "endpoints of a service by state");
     describe_gauge!(SNAPSHOT_AGE, Unit::Seconds, "time since the registry confirmed the snapshot");

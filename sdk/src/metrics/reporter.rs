@@ -11,7 +11,7 @@ use metrics::{Counter, counter, gauge};
 
 use super::names::{
     ABANDONED, CALLS, CALLS_FAILED, EJECTIONS, ENDPOINTS, HEDGES, HEDGES_WON, IN_FLIGHT, OUTCOMES_FAILED, PICKS,
-    SNAPSHOT_AGE, UNANSWERED,
+    RESPONSES, SNAPSHOT_AGE, UNANSWERED,
 };
 use crate::balance::Balancer;
 use crate::call::{CallCounts, ServiceCallStats};
@@ -146,6 +146,10 @@ impl Reporter {
                 let service = Arc::clone(&of.service);
                 counter!(CALLS_FAILED, "service" => service, "policy" => of.policy, "reason" => reason.as_str())
                     .increment(more);
+            }
+            for (position, class) in ["1xx", "2xx", "3xx", "4xx", "5xx"].into_iter().enumerate() {
+                counter!(RESPONSES, "service" => Arc::clone(&of.service), "policy" => of.policy, "class" => class)
+                    .increment(now.responses()[position] - reported.responses()[position]);
             }
             *reported = now;
             used

@@ -19,6 +19,8 @@ use crate::error::Cause;
 
 /// How much of an HTTP/1.1 response is read ahead, and the maximum size of its head.
 const READ_BUFFER: usize = 128 * 1024;
+/// The maximum number of headers of an HTTP/1.1 response.
+const HEADER_LINES_MAX: usize = 1024;
 /// How much of a response an HTTP/2 server may send before it is read.
 const STREAM_WINDOW: u32 = 256 * 1024;
 /// How much of a request body is buffered for an HTTP/2 server that does not read it.
@@ -94,7 +96,11 @@ pub(super) async fn http1<B: RequestBody>(
     authority: &str,
     count: ConnectionCount,
 ) -> Result<Http1Sender<B>, ConnectError> {
-    let handshake = http1::Builder::new().max_buf_size(READ_BUFFER).handshake(TokioIo::new(stream)).await;
+    let handshake = http1::Builder::new()
+        .max_buf_size(READ_BUFFER)
+        .max_headers(HEADER_LINES_MAX)
+        .handshake(TokioIo::new(stream))
+        .await;
     let (sender, connection) =
         handshake.map_err(|error| ConnectError::Handshake { authority: authority.to_owned(), source: error.into() })?;
     tasks::spawn(async move {
@@ -113,6 +119,9 @@ pub(super) async fn http2<B: RequestBody>(
     usage: Arc<Usage>,
     ping: Ping,
 ) -> Result<http2::SendRequest<ReplayBody<B>>, ConnectError> {
+    if let Err(error) = stream.detect_dead_host() {
+        tracing::debug!(authority, %error, "no TCP keepalive; only pings detect a dead host");
+    }
     let handshake = http2::Builder::new(TokioExecutor::new())
         .timer(TokioTimer::new())
         // Fixed windows, because adaptive ones cost a ping per round trip. Each stream can be full without an effect on
@@ -123,7 +132,7 @@ pub(super) async fn http2<B: RequestBody>(
         .max_header_list_size(HEADERS_MAX)
         .keep_alive_interval(ping.interval)
         .keep_alive_timeout(ping.timeout)
-        .keep_alive_while_idle(true)
+        .keep_alive_while_idle(ping.while_idle)
         .handshake(TokioIo::new(stream))
         .await;
     let (sender, connection) =

@@ -8,6 +8,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, ReadBuf};
 use tokio::net::{TcpStream, UnixStream};
 use tokio::sync::mpsc;
@@ -19,6 +20,8 @@ use super::tls::Tls;
 
 /// Capacity of a pipe in each direction, in bytes.
 const PIPE: usize = 64 * 1024;
+/// After how long a silent host counts as dead.
+const SILENCE_MAX: Duration = Duration::from_secs(30);
 
 /// How connections are opened.
 #[derive(Debug, Clone, Default)]
@@ -113,10 +116,14 @@ async fn tcp(authority: &str, socket: Option<SocketAddr>) -> io::Result<TcpStrea
 
 /// An open connection.
 #[derive(Debug)]
-pub(crate) enum Stream {
+pub enum Stream {
+    /// TCP.
     Tcp(TcpStream),
+    /// A Unix socket.
     Unix(UnixStream),
+    /// A pipe within this process.
     Memory(DuplexStream),
+    /// TCP with TLS.
     #[cfg(feature = "tls")]
     Tls(Box<tokio_rustls::client::TlsStream<TcpStream>>),
 }
@@ -125,6 +132,20 @@ trait Io: AsyncRead + AsyncWrite + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Unpin> Io for T {}
 
 impl Stream {
+    /// Has the system end the connection when its host acknowledges nothing for [`SILENCE_MAX`]. Only for protocols whose
+    /// peer always reads, because a full receive window counts as silence.
+    pub(super) fn detect_dead_host(&self) -> io::Result<()> {
+        let socket = SockRef::from(match self {
+            Stream::Tcp(stream) => stream,
+            #[cfg(feature = "tls")]
+            Stream::Tls(stream) => stream.get_ref().0,
+            Stream::Unix(_) | Stream::Memory(_) => return Ok(()),
+        });
+        #[cfg(target_os = "linux")]
+        socket.set_tcp_user_timeout(Some(SILENCE_MAX))?;
+        socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(SILENCE_MAX / 2).with_interval(SILENCE_MAX / 6))
+    }
+
     fn io(self: Pin<&mut Self>) -> Pin<&mut dyn Io> {
         match self.get_mut() {
             Stream::Tcp(stream) => Pin::new(stream),

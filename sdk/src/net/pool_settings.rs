@@ -52,11 +52,14 @@ pub(crate) struct Ping {
     pub(crate) interval: Duration,
     /// The time allowed for the acknowledgement; then the connection is closed.
     pub(crate) timeout: Duration,
+    /// Whether a connection without a request is checked too.
+    pub(crate) while_idle: bool,
 }
 
 impl Default for Ping {
+    /// A gRPC server ends a connection that pings more often than every five minutes, or without a call (gRFC A8).
     fn default() -> Self {
-        Self { interval: Duration::from_secs(20), timeout: Duration::from_secs(10) }
+        Self { interval: Duration::from_secs(310), timeout: Duration::from_secs(20), while_idle: false }
     }
 }
 

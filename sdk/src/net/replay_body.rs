@@ -85,6 +85,15 @@ impl<B> ReplayBody<B> {
         Self(Content::Empty)
     }
 
+    /// Returns the data of a buffered body without trailers.
+    #[cfg(feature = "reqwest")]
+    pub(crate) fn bytes(&self) -> Option<Bytes> {
+        match &self.0 {
+            Content::Buffered(Buffered { data, trailers: None }) => data.clone(),
+            _ => None,
+        }
+    }
+
     /// Copies the body; none when it is streamed.
     #[must_use]
     pub fn try_clone(&self) -> Option<Self> {

@@ -24,7 +24,7 @@ use crate::error::{Error, chain};
 use crate::net::{self, Address, Dialer, Ping, Pool, PoolSettings, Protocol, Resolver};
 
 /// The keep-alive pings by which blocking queries notice a server that has stopped responding.
-const PING: Ping = Ping { interval: Duration::from_millis(2500), timeout: Duration::from_secs(2) };
+const PING: Ping = Ping { interval: Duration::from_millis(2500), timeout: Duration::from_secs(2), while_idle: true };
 
 /// How long each further server may take for a read to which one without a leader has responded.
 const BETTER_RESPONSE_MAX: Duration = Duration::from_millis(500);

@@ -6,7 +6,9 @@
 //! leave hosts unchanged that are not services.
 
 mod balance;
+mod proxy;
 mod resolver;
+mod transport;
 
 pub use balance::Balance;
 pub use resolver::Resolver;

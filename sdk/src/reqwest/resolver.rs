@@ -6,9 +6,10 @@ use std::sync::Arc;
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 
 use crate::balance::{Balancer, PickRequest};
+use crate::call::{CallPlan, Destination, HttpSettings, Subject, TimeLimits};
 use crate::directory::Directory;
 use crate::endpoint::EndpointKey;
-use crate::error::Cause;
+use crate::error::{Cause, Reason};
 
 /// Maximum number of endpoints returned for one connection.
 const ENDPOINTS_MAX: usize = 8;
@@ -39,7 +40,11 @@ impl Resolver {
     /// Builds a resolver over a client, a fixed catalog or a directory.
     #[must_use]
     pub fn new(directory: impl Into<Directory>) -> Self {
-        Self { directory: Arc::new(directory.into()) }
+        let directory = directory.into();
+        if let Err(error) = directory.refuse_hashing("reqwest::Resolver") {
+            tracing::warn!(%error, "connections go to any endpoint");
+        }
+        Self { directory: Arc::new(directory) }
     }
 }
 
@@ -49,7 +54,7 @@ impl Resolve for Resolver {
         Box::pin(async move {
             let host = name.as_str();
             let found: Vec<SocketAddr> = match Directory::service_of(host) {
-                Some(service) => addresses(&directory.balancer(service)?).await?,
+                Some(service) => resolve(directory.balancer(service)?).await?,
                 None => tokio::net::lookup_host((host, 0)).await?.collect(),
             };
             Ok(Box::new(found.into_iter()) as Addrs)
@@ -57,9 +62,18 @@ impl Resolve for Resolver {
     }
 }
 
+/// Returns addresses of the target that the registry's rules lead to.
+async fn resolve(balancer: Balancer) -> Result<Vec<SocketAddr>, Cause> {
+    let (destination, settings) = (Destination::new(balancer, Arc::default()), HttpSettings::without_timeout(1));
+    let limits = TimeLimits::new(&settings, None);
+    let rules = destination.begin(&limits).await;
+    let plan =
+        CallPlan::new(&destination, rules.as_deref(), &settings, limits, Subject::Opaque(None), PickRequest::any());
+    addresses(plan.balancer).await.inspect(|_| plan.answered(None)).inspect_err(|_| plan.failed(Reason::NoEndpoint))
+}
+
 /// Picks repeatedly, each time without the endpoints that were picked before.
 async fn addresses(balancer: &Balancer) -> Result<Vec<SocketAddr>, Cause> {
-    balancer.ready().await;
     let mut picked: Vec<EndpointKey> = Vec::new();
     let mut found = Vec::new();
     let mut failure: Option<Cause> = None;

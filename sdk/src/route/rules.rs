@@ -120,6 +120,12 @@ impl Rules {
         self.ring_sizes[target]
     }
 
+    /// Returns the positions of the targets that get a share of the calls of any route.
+    pub(crate) fn chosen_targets(&self) -> impl Iterator<Item = usize> {
+        let branches = self.routes.iter().flat_map(|(_, action)| &action.branches);
+        branches.filter(|branch| branch.weight > 0).map(|branch| branch.target)
+    }
+
     /// Returns the service.
     #[must_use]
     pub fn service(&self) -> &Arc<str> {

@@ -1,11 +1,8 @@
 //! The channel: an [`HttpService`] over HTTP/2 with the response and error types of tonic.
 
-use std::collections::HashSet;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
-use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll};
 
 use http::{Request, Response};
@@ -13,9 +10,8 @@ use tonic::body::Body;
 use tonic::{Code, Status};
 
 use crate::balance::{Balancer, BalancerSettings};
-use crate::call::{CallStats, HttpService, HttpSettings, ResponseBody, ResponseClassifier, ServiceRules};
+use crate::call::{HttpService, HttpSettings, ResponseBody, ResponseClassifier};
 use crate::client::Client;
-use crate::endpoint::EndpointKey;
 use crate::error::{CallError, Error, Reason};
 use crate::net::Protocol;
 use crate::retry::RetryBudget;
@@ -24,8 +20,8 @@ use crate::retry::RetryBudget;
 ///
 /// A call that found no connection, or that its server did not deliver, is tried at another endpoint. Any other call is
 /// never repeated, since gRPC does not tell whether it may be. A call without a response fails with `UNAVAILABLE`, or
-/// with `DEADLINE_EXCEEDED` when the response headers did not arrive within [`HttpSettings::response_timeout`]; the
-/// [`CallError`] is its source.
+/// with `DEADLINE_EXCEEDED` after its deadline; the [`CallError`] is its source. As usual in gRPC, a call without a
+/// deadline waits without a limit. With a balancer from [`Client::balancer`], calls follow the registry's rules.
 ///
 /// ```no_run
 /// use callboard::balance::Policy;
@@ -44,8 +40,6 @@ use crate::retry::RetryBudget;
 #[derive(Debug, Clone)]
 pub struct Channel {
     service: HttpService<Body>,
-    /// The generation of the snapshot for which connections were last cleaned up.
-    checked_generation: Arc<AtomicU64>,
 }
 
 impl Channel {
@@ -55,9 +49,7 @@ impl Channel {
     /// # Errors
     /// As [`Client::watch`].
     pub fn of(client: &Client, service: &str, settings: impl Into<BalancerSettings>) -> Result<Self, Error> {
-        let balancer = client.balancer(service, settings)?;
-        let (rules, stats) = (client.service_rules(service, balancer.settings()), client.call_stats(&balancer));
-        Ok(Self::counted(rules, balancer, HttpSettings::default(), Arc::default(), stats))
+        Ok(Self::new(client.balancer(service, settings)?))
     }
 
     /// Builds a channel over a balancer, with default settings and its own retry budget.
@@ -69,21 +61,10 @@ impl Channel {
     /// Builds a channel over a balancer, with settings and a retry budget that may be shared. The protocol is always
     /// HTTP/2 and responses are classified as gRPC, regardless of the settings.
     #[must_use]
-    pub fn with(balancer: Balancer, settings: HttpSettings, budget: Arc<RetryBudget>) -> Self {
-        Self::counted(None, balancer, settings, budget, Arc::default())
-    }
-
-    fn counted(
-        rules: Option<Arc<ServiceRules>>,
-        balancer: Balancer,
-        mut settings: HttpSettings,
-        budget: Arc<RetryBudget>,
-        stats: Arc<CallStats>,
-    ) -> Self {
+    pub fn with(balancer: Balancer, mut settings: HttpSettings, budget: Arc<RetryBudget>) -> Self {
         settings.pool.protocol = Protocol::Http2;
         settings.judge = ResponseClassifier::Grpc;
-        let checked_generation = Arc::new(AtomicU64::new(balancer.snapshot().generation()));
-        Self { service: HttpService::following(rules, balancer, settings, budget, stats), checked_generation }
+        Self { service: HttpService::with(balancer, settings, budget) }
     }
 
     /// Returns the balancer.
@@ -97,17 +78,6 @@ impl Channel {
     pub fn connections(&self) -> usize {
         self.service.pool().connections()
     }
-
-    /// Closes the connections of removed endpoints, once per snapshot; otherwise they would stay open because of their
-    /// keep-alive. Calls in flight on them finish.
-    fn close_removed(&self) {
-        let snapshot = self.balancer().snapshot();
-        let generation = snapshot.generation();
-        if self.checked_generation.swap(generation, Relaxed) != generation {
-            let listed: HashSet<EndpointKey> = snapshot.members().iter().map(|member| member.stats().key()).collect();
-            self.service.pool().retain(|key| listed.contains(key));
-        }
-    }
 }
 
 impl tower_service::Service<Request<Body>> for Channel {
@@ -120,7 +90,6 @@ impl tower_service::Service<Request<Body>> for Channel {
     }
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
-        self.close_removed();
         let service = self.service.clone();
         Box::pin(async move { service.send(request).await.map_err(status) })
     }

@@ -3,7 +3,7 @@
 //! For protocols that already are tower services and do not use [`super::HttpService`]. The maker receives an endpoint
 //! and returns its service, which is cached and cloned for each call. Another endpoint is tried only while the request
 //! has not reached a service: the maker failed, or the service did not become ready. A request that a service received
-//! is repeated only after [`BalanceLayer::retry_undelivered`], and only if the server did not deliver it.
+//! is repeated only after [`BalanceLayer::retry_undelivered`].
 
 use std::collections::HashMap;
 use std::fmt;
@@ -12,23 +12,25 @@ use std::marker::PhantomData;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
-use http::{Request, Response};
-use http_body::Body;
 use parking_lot::Mutex;
 use tower_layer::Layer;
 use tower_service::Service;
+use tracing::Instrument as _;
 
-use super::held_body::HeldBody;
+use super::message_kinds::{Bodies, Cloned, CopyRequest, HttpRequests, Keep, Once, Whole};
 use crate::balance::{Balancer, PickGuard, PickRequest};
-use crate::call::{AttemptLog, ServiceRules};
-use crate::catalog::Snapshot;
+use crate::call::{AttemptLog, CallPlan, Deadline, Destination, HttpSettings, OpenAttempt, Subject, TimeLimits};
+use crate::catalog::{Member, Snapshot};
 use crate::client::Client;
 use crate::endpoint::{Endpoint, EndpointKey, Outcome};
 use crate::error::{Cause, Error, Reason};
-use crate::load::{self, Undelivered};
+use crate::load::Undelivered;
 use crate::retry::RetryBudget;
-use crate::route::CallView;
+
+/// The default time for making the service of an endpoint, which may include a handshake and a login.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Balances over the services of a maker (`Service<Arc<Endpoint>>`).
 ///
@@ -54,84 +56,9 @@ use crate::route::CallView;
 /// ```
 #[must_use]
 pub struct BalanceLayer<K = Whole, C = Once> {
-    balancer: Balancer,
-    rules: Option<Arc<ServiceRules>>,
-    attempts_max: usize,
-    budget: Arc<RetryBudget>,
+    destination: Destination,
+    settings: Arc<HttpSettings>,
     keep: PhantomData<fn() -> (K, C)>,
-}
-
-/// Defines when a call ends, by the type of its response.
-pub trait Keep<R> {
-    /// The response that the caller receives.
-    type Response;
-
-    /// Records the outcome, and attaches the guard so that it is dropped when the call ends.
-    fn keep(response: R, picked: PickGuard) -> Self::Response;
-
-    /// Returns why the server did not deliver the request, if its response says so.
-    fn undelivered(_response: &R) -> Option<Undelivered> {
-        None
-    }
-}
-
-/// Defines whether a request is copied before it is sent, so that it can go to another endpoint.
-pub trait CopyRequest<R> {
-    /// Returns the copy, if there is one.
-    fn copy(request: &R) -> Option<R>;
-}
-
-/// A request is sent once.
-#[derive(Debug, Clone, Copy)]
-pub enum Once {}
-
-/// A request is cloned for each attempt.
-#[derive(Debug, Clone, Copy)]
-pub enum Cloned {}
-
-impl<R> CopyRequest<R> for Once {
-    fn copy(_: &R) -> Option<R> {
-        None
-    }
-}
-
-impl<R: Clone> CopyRequest<R> for Cloned {
-    fn copy(request: &R) -> Option<R> {
-        Some(request.clone())
-    }
-}
-
-/// The call ends with its response, and every response is a success.
-#[derive(Debug, Clone, Copy)]
-pub enum Whole {}
-
-/// The call ends with the body of its HTTP response; any 5xx and gRPC's server-side statuses are failures.
-#[derive(Debug, Clone, Copy)]
-pub enum Bodies {}
-
-impl<R> Keep<R> for Whole {
-    type Response = R;
-
-    fn keep(response: R, picked: PickGuard) -> R {
-        picked.finish(Outcome::Success);
-        response
-    }
-}
-
-impl<B: Body> Keep<Response<B>> for Bodies {
-    type Response = Response<HeldBody<B, PickGuard>>;
-
-    fn keep(mut response: Response<B>, mut picked: PickGuard) -> Self::Response {
-        let undelivered = Self::undelivered(&response);
-        load::end_hop(&mut response);
-        let Some(undelivered) = undelivered else { return HeldBody::classify(response, picked) };
-        picked.record(undelivered.outcome());
-        response.map(|body| HeldBody::new(body, picked))
-    }
-
-    fn undelivered(response: &Response<B>) -> Option<Undelivered> {
-        Undelivered::of(response.status(), response.headers())
-    }
 }
 
 impl BalanceLayer<Whole> {
@@ -142,7 +69,7 @@ impl BalanceLayer<Whole> {
 }
 
 impl BalanceLayer<Bodies> {
-    /// Builds a layer for services that return an HTTP [`Response`].
+    /// Builds a layer for services that return an [`http::Response`].
     pub fn http(balancer: Balancer) -> Self {
         Self::keeping(balancer)
     }
@@ -151,66 +78,71 @@ impl BalanceLayer<Bodies> {
 impl<K> BalanceLayer<K> {
     /// Builds a layer whose calls end as `K` defines, with three attempts at most and its own retry budget.
     pub fn keeping(balancer: Balancer) -> Self {
-        Self { balancer, rules: None, attempts_max: 3, budget: Arc::default(), keep: PhantomData }
+        let mut settings = HttpSettings::without_timeout(3);
+        settings.pool.connect_timeout = if balancer.has_source() { CONNECT_TIMEOUT } else { Duration::MAX };
+        Self {
+            destination: Destination::new(balancer, Arc::default()),
+            settings: Arc::new(settings),
+            keep: PhantomData,
+        }
     }
 
-    /// Sends a request to another endpoint when its response is marked as [`Undelivered`], whatever its method. Requests
-    /// must implement [`Clone`], as an HTTP request does whose body is in memory. For streamed bodies use
-    /// [`super::HttpService`].
+    /// Sends a request to another endpoint when its response is marked as [`crate::call::Undelivered`], whatever its
+    /// method. Requests must implement [`Clone`], as an HTTP request does whose body is in memory. For streamed bodies
+    /// use [`super::HttpService`].
     pub fn retry_undelivered(self) -> BalanceLayer<K, Cloned> {
-        let Self { balancer, rules, attempts_max, budget, .. } = self;
-        BalanceLayer { balancer, rules, attempts_max, budget, keep: PhantomData }
+        self.converted()
     }
 }
 
 impl<K, C> BalanceLayer<K, C> {
-    /// Makes calls follow the registry's rules for the service, like those of [`Client::http`]: redirects, subsets, splits
-    /// and failover. Routes do not apply, because they look at HTTP requests and these requests may be of any type.
-    ///
-    /// ```no_run
-    /// use callboard::balance::Policy;
-    /// use callboard::tower::BalanceLayer;
-    ///
-    /// # fn example(client: &callboard::Client) -> Result<(), callboard::Error> {
-    /// let layer = BalanceLayer::new(client.balancer("users", Policy::default())?).follow_rules(client);
-    /// # drop(layer);
-    /// # Ok(())
-    /// # }
-    /// ```
-    pub fn follow_rules(mut self, client: &Client) -> Self {
-        self.rules = client.service_rules(self.balancer.snapshot().service(), self.balancer.settings());
+    fn converted<D>(&self) -> BalanceLayer<K, D> {
+        BalanceLayer { destination: self.destination.clone(), settings: Arc::clone(&self.settings), keep: PhantomData }
+    }
+
+    /// Declares that requests are [`http::Request`]s. Then routes, hash keys and the deadline of a request apply, and the
+    /// server is told the deadline and the trace. After [`BalanceLayer::retry_undelivered`], a route's retries apply too.
+    pub fn http_requests(self) -> BalanceLayer<K, HttpRequests<C>> {
+        self.converted()
+    }
+
+    /// Makes calls follow the registry's rules and count in the client's metrics, as they do anyway with a balancer from
+    /// [`Client::balancer`].
+    pub fn follow_rules(self, client: &Client) -> Self {
+        let Destination { balancer, budget, .. } = self.destination;
+        Self { destination: Destination::new(client.adopt(balancer), budget), ..self }
+    }
+
+    /// Sets the time for making the service of an endpoint; after it another endpoint is tried. The default is 5 s, and no
+    /// limit over a fixed catalog, which needs no tokio runtime.
+    pub fn connect_timeout(mut self, timeout: Duration) -> Self {
+        Arc::make_mut(&mut self.settings).pool.connect_timeout = timeout;
         self
     }
 
     /// Sets how many endpoints a call may try, at most 8. Above 1, an endpoint that could not be reached does not
     /// count.
     pub fn attempts_max(mut self, max: usize) -> Self {
-        self.attempts_max = max;
+        Arc::make_mut(&mut self.settings).retry.attempts_max = max;
         self
     }
 
     /// Sets a retry budget that may be shared.
     pub fn budget(mut self, budget: Arc<RetryBudget>) -> Self {
-        self.budget = budget;
+        self.destination.budget = budget;
         self
     }
 }
 
 impl<K, C> Clone for BalanceLayer<K, C> {
     fn clone(&self) -> Self {
-        Self {
-            balancer: self.balancer.clone(),
-            rules: self.rules.clone(),
-            attempts_max: self.attempts_max,
-            budget: Arc::clone(&self.budget),
-            keep: PhantomData,
-        }
+        self.converted()
     }
 }
 
 impl<K, C> fmt::Debug for BalanceLayer<K, C> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("BalanceLayer").field("balancer", &self.balancer).finish_non_exhaustive()
+        f.debug_struct("BalanceLayer").field("balancer", &self.destination).finish_non_exhaustive()
     }
 }
 
@@ -253,19 +185,43 @@ where
     S: Clone,
 {
     /// Returns the service of an endpoint, and builds it if necessary.
-    async fn service_of(&mut self, snapshot: &Snapshot, picked: &PickGuard) -> Result<S, Cause> {
-        if let Some(made) = self.made.lock().get(snapshot.service()).and_then(|made| made.get(&picked.key())) {
+    async fn service_of(&mut self, snapshot: &Snapshot, member: &Member) -> Result<S, Cause> {
+        if let Some(made) = self.made.lock().get(snapshot.service()).and_then(|made| made.get(&member.stats().key())) {
             return Ok(made.clone());
         }
         poll_fn(|cx| self.maker.poll_ready(cx)).await.map_err(Into::into)?;
-        let service = self.maker.call(Arc::new(picked.endpoint().clone())).await.map_err(Into::into)?;
+        let service = self.maker.call(Arc::new(member.endpoint().clone())).await.map_err(Into::into)?;
         let mut made = self.made.lock();
         let made = made.entry(Arc::clone(snapshot.service())).or_default();
         if made.len() >= snapshot.members().len() {
             // Services of endpoints that left are dropped here, so there are never more than endpoints.
             made.retain(|key, _| snapshot.members().iter().any(|member| member.stats().key() == *key));
         }
-        made.insert(picked.key(), service.clone());
+        made.insert(member.stats().key(), service.clone());
+        Ok(service)
+    }
+
+    /// Returns the service of an endpoint when it is ready.
+    async fn ready<R>(
+        mut self,
+        snapshot: Arc<Snapshot>,
+        member: Arc<Member>,
+        timeout: Duration,
+    ) -> Result<S, (Outcome, Cause)>
+    where
+        S: Service<R, Error: Into<Cause>>,
+    {
+        let limit = (timeout < Duration::MAX).then(|| Deadline::after(timeout));
+        let made = Deadline::within(limit, self.service_of(&snapshot, &member)).await;
+        let made = made.unwrap_or_else(|| Err(format!("no connection within {timeout:?}").into()));
+        let mut service = made.map_err(|cause| (Outcome::ConnectFailed, cause))?;
+        if let Err(error) = poll_fn(|cx| service.poll_ready(cx)).await {
+            // By tower's contract a service that failed to become ready must be discarded.
+            if let Some(made) = self.made.lock().get_mut(snapshot.service()) {
+                made.remove(&member.stats().key());
+            }
+            return Err((Outcome::Failed, error.into()));
+        }
         Ok(service)
     }
 }
@@ -286,60 +242,69 @@ where
         Poll::Ready(Ok(()))
     }
 
-    fn call(&mut self, mut request: R) -> Self::Future {
-        let mut this = self.clone();
+    fn call(&mut self, request: R) -> Self::Future {
+        let this = self.clone();
         Box::pin(async move {
-            let layer = this.layer.clone();
-            layer.balancer.ready().await;
-            let resolved = match &layer.rules {
-                Some(rules) => rules.known().await,
-                None => None,
-            };
-            let (ask, unknown) = (PickRequest::any(), Request::new(()));
-            let target = resolved.as_deref().map(|resolved| {
-                let chosen = resolved.rules.choose(&CallView::of(&unknown), None, resolved.next_turn());
-                resolved.healthy_target(&chosen).1
+            let BalanceLayer { destination, settings, .. } = this.layer.clone();
+            let (request, limits) = C::with_head(request, |head| TimeLimits::new(&settings, head.as_deref()));
+            let rules = destination.begin(&limits).await;
+            let (mut request, plan) = C::with_head(request, |head| {
+                let subject = head.map_or(Subject::Opaque(None), Subject::Request);
+                CallPlan::new(&destination, rules.as_deref(), &settings, limits, subject, PickRequest::any())
             });
-            let balancer = target.unwrap_or(&layer.balancer);
-            let mut log = AttemptLog::new(balancer, &layer.budget, &ask, layer.attempts_max).for_requests();
-            let mut next = None;
+            let (balancer, timeout, deadline) = (plan.balancer, plan.connect_timeout, plan.limits.deadline);
+            let mut ready = move |member| this.clone().ready::<R>(balancer.snapshot(), member, timeout);
+            let mut log = AttemptLog::new(&plan)?;
+            let mut next = log.pick();
             loop {
-                let Some(picked) = next.take().or_else(|| log.next()) else { return Err(log.take_error().into()) };
-                let key = picked.key();
-                let mut service = match this.service_of(&balancer.snapshot(), &picked).await {
-                    Ok(service) => service,
-                    Err(cause) => {
-                        log.record_failure(picked, Outcome::ConnectFailed, Reason::Connect, cause);
-                        continue;
-                    }
-                };
-                if let Err(error) = poll_fn(|cx| service.poll_ready(cx)).await {
-                    // By tower's contract a service that failed to become ready must be discarded.
-                    if let Some(made) = this.made.lock().get_mut(balancer.snapshot().service()) {
-                        made.remove(&key);
-                    }
-                    log.record_failure(picked, Outcome::Failed, Reason::Connect, error.into());
-                    continue;
-                }
+                let (mut service, attempt) = log.connect(next, &mut ready).await?;
                 let copy = C::copy(&request);
-                let response = match service.call(request).await {
-                    Ok(response) => response,
-                    Err(error) => {
-                        log.record_failure(picked, Outcome::Failed, Reason::Broken, error.into());
+                let (sent, _) = C::with_head(request, |head| {
+                    head.map(|head| attempt.describe(&head.method, &mut head.headers, deadline))
+                });
+                let calling = service.call(sent).instrument(attempt.span.0.clone());
+                (request, next) = match Deadline::within(deadline, calling).await {
+                    Some(Ok(mut response)) => {
+                        attempt.span.answered(K::head(&mut response).map(|(status, _)| status));
+                        let again = copy
+                            .and_then(|copy| Some((copy, retry::<K, _>(&plan, &mut log, &attempt, &mut response)?)));
+                        let Some((copy, picked)) = again else {
+                            plan.answered(K::head(&mut response));
+                            return Ok(K::keep(response, attempt.picked));
+                        };
+                        let outcome = K::undelivered(&response).map_or(Outcome::Failed, Undelivered::outcome);
+                        attempt.picked.finish(outcome);
+                        (copy, Some(picked))
+                    }
+                    Some(Err(error)) => {
+                        log.fail(attempt, Outcome::Failed, Reason::Broken, error.into());
+                        let copy = copy.filter(|_| plan.repeatable && plan.retry.on_broken);
+                        (copy.ok_or_else(|| log.take_error())?, log.pick_again())
+                    }
+                    None => {
+                        log.fail(attempt, Outcome::Failed, Reason::Deadline, "no response in time".into());
                         return Err(log.take_error().into());
                     }
                 };
-                let Some((undelivered, copy)) = K::undelivered(&response).zip(copy) else {
-                    return Ok(K::keep(response, picked));
-                };
-                log.record_undelivered(&picked, undelivered);
-                next = log.next();
-                if next.is_none() {
-                    return Ok(K::keep(response, picked));
-                }
-                picked.finish(undelivered.outcome());
-                request = copy;
             }
         })
     }
+}
+
+/// Picks the next endpoint, if a response allows a retry.
+fn retry<K: Keep<R>, R>(
+    plan: &CallPlan<'_>,
+    log: &mut AttemptLog<'_>,
+    attempt: &OpenAttempt,
+    response: &mut R,
+) -> Option<PickGuard> {
+    let (reason, cause) = match K::undelivered(response).filter(|_| plan.retry.on_connect) {
+        Some(undelivered) => (Reason::Connect, undelivered.to_string()),
+        None => {
+            let (status, _) = K::head(response).filter(|(status, headers)| plan.follows_response(*status, headers))?;
+            (Reason::Status, format!("status {}", status.as_u16()))
+        }
+    };
+    log.note(attempt, reason, cause.into());
+    log.pick_again()
 }

@@ -1,12 +1,11 @@
 //! A body that holds a guard while it is read, such as a call's place at its endpoint or a counted request.
 //!
-//! The guard is dropped at the end of the body, at its error, or with the body. Used by the layers and by adapters of
-//! clients with their own responses.
+//! The guard is dropped at the end of the body, at its error, or with the body. Used by the layers.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
-use http::{HeaderMap, Response};
+use http::HeaderMap;
 use http_body::{Body, Frame, SizeHint};
 
 use crate::balance::PickGuard;
@@ -60,7 +59,8 @@ impl<B: Body, G> HeldBody<B, G> {
 
 impl<B: Body, G: Hold> HeldBody<B, G> {
     /// Records the outcome of a response, by its head or else by its end, and holds the guard until then.
-    pub(crate) fn classify(response: Response<B>, mut guard: G) -> Response<Self> {
+    #[cfg(feature = "tower")]
+    pub(crate) fn classify(response: http::Response<B>, mut guard: G) -> http::Response<Self> {
         let without_body = || ResponseClassifier::Grpc.end(None).filter(|_| response.body().is_end_stream());
         let outcome = ResponseClassifier::Http.head(&response).or_else(without_body);
         match outcome {

@@ -12,15 +12,19 @@ mod discover;
 mod flight_layer;
 #[cfg(any(feature = "tower", feature = "reqwest"))]
 mod held_body;
+#[cfg(feature = "tower")]
+mod message_kinds;
 
 #[cfg(feature = "tower")]
-pub use balance_layer::{BalanceLayer, Balanced, Bodies, Cloned, CopyRequest, Keep, Once, Whole};
+pub use balance_layer::{BalanceLayer, Balanced};
 #[cfg(feature = "tower")]
 pub use discover::Discovery;
 #[cfg(feature = "tower")]
 pub use flight_layer::{Flight, FlightLayer};
 #[cfg(any(feature = "tower", feature = "reqwest"))]
 pub use held_body::{HeldBody, Hold};
+#[cfg(feature = "tower")]
+pub use message_kinds::{Bodies, Cloned, CopyRequest, HttpRequests, Keep, Once, Whole};
 
 pub use crate::call::{
     Attempt, CallError, HashKey, HttpService, HttpSettings, Judge, Reason, ResponseBody, ResponseClassifier,

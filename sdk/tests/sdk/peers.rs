@@ -78,11 +78,11 @@ async fn the_number_of_a_dropped_client_is_used_again() {
     add(&registry, 4);
     let settings = || BalancerSettings::new(Policy::RoundRobin).subset(2);
     let (first, second) = (registry.client().unwrap(), registry.client().unwrap());
-    let _balancer = first.balancer("web", settings()).unwrap();
+    let balancer = first.balancer("web", settings()).unwrap();
     registry.until(|state| keys(state, CLIENTS).len() == 1).await;
     let _other = second.balancer("web", settings()).unwrap();
     registry.until(|state| keys(state, CLIENTS).len() == 2).await;
-    drop(first);
+    drop((first, balancer));
     registry.until(|state| keys(state, CLIENTS) == [format!("{CLIENTS}0")]).await;
     second.shutdown().await;
 }

@@ -213,7 +213,7 @@ async fn the_call_timeout_covers_all_attempts_and_pauses() {
     assert_eq!((error.reason, begun.elapsed().as_millis()), (Reason::Deadline, 1000));
     let timeouts: Vec<_> =
         world.sent().iter().map(|sent| sent.header("callboard-timeout-ms").unwrap().to_owned()).collect();
-    assert_eq!(timeouts, ["400", "400", "200"], "each attempt sends its own remaining time");
+    assert_eq!(timeouts, ["1000", "600", "200"], "the response body may take all of the remaining time");
     let begun: Vec<_> = error.attempts.iter().map(|attempt| attempt.begun.as_millis()).collect();
     assert_eq!(begun, [0, 400, 800]);
     assert_eq!(error.deadline_left, Some(Duration::ZERO));

@@ -101,7 +101,7 @@ async fn only_idempotent_requests_are_retried_after_a_broken_connection() {
 async fn an_error_lists_all_attempts_and_retries_need_budget() {
     let catalog = catalog(&[closed_port().await, closed_port().await]);
     let error = call_error(client(Balance::new(&catalog)).get("http://users/?secret").send().await.unwrap_err());
-    assert_eq!((error.reason, error.attempts.len(), error.is_unsent()), (Reason::Connect, 2, true));
+    assert_eq!((error.reason, error.attempts.len(), error.is_unsent()), (Reason::Connect, 4, true), "two rounds");
     let text = error.to_string();
     assert!(text.contains("calling users: no connection") && !text.contains("secret"), "{text}");
     let budget = Arc::new(RetryBudget::new(0.0, 0));

@@ -126,7 +126,8 @@ fn start_log() -> anyhow::Result<()> {
     })?;
     let allows_colour = std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
     tracing_subscriber::fmt()
-        .with_env_filter(filter)
+        // The sidecar exports its own spans.
+        .with_env_filter(filter.add_directive("callboard::call::span=off".parse()?))
         .with_writer(std::io::stderr)
         .with_ansi(allows_colour && std::io::IsTerminal::is_terminal(&std::io::stderr()))
         .init();

@@ -1,0 +1,78 @@
+//! A service as every way to call it sees it: its balancer, the registry's rules, the retry budget and the counters.
+
+use std::fmt;
+use std::sync::Arc;
+
+use super::resolved_rules::{ResolvedRules, TargetView};
+use super::rules_watch::ServiceRules;
+use super::stats::CallStats;
+use super::time_limits::TimeLimits;
+use crate::balance::Balancer;
+use crate::retry::RetryBudget;
+
+/// The client that a balancer came from. It has the rules and the counters for the calls over that balancer.
+pub(crate) trait CallSource: Send + Sync {
+    /// Returns the registry's rules; none if the client does not follow them.
+    fn rules(&self, balancer: &Balancer) -> Option<Arc<ServiceRules>>;
+    fn stats(&self, balancer: &Balancer) -> Arc<CallStats>;
+}
+
+/// The state that the calls to one service share. The balancer keeps its client alive.
+#[derive(Clone)]
+pub(crate) struct Destination {
+    pub(crate) balancer: Balancer,
+    pub(crate) budget: Arc<RetryBudget>,
+    pub(super) rules: Option<Arc<ServiceRules>>,
+    pub(super) stats: Arc<CallStats>,
+}
+
+impl Destination {
+    pub(crate) fn new(balancer: Balancer, budget: Arc<RetryBudget>) -> Self {
+        let source = balancer.owner::<Box<dyn CallSource>>();
+        let rules = source.and_then(|source| source.rules(&balancer));
+        let stats = source.map(|source| source.stats(&balancer)).unwrap_or_default();
+        Self { balancer, budget, rules, stats }
+    }
+
+    /// Counts a new call, and returns the rules for it. The first calls wait for the registry.
+    pub(crate) async fn begin(&self, limits: &TimeLimits) -> Option<Arc<ResolvedRules>> {
+        self.stats.begin();
+        let is_settled = self.rules.as_ref().map_or_else(|| self.balancer.has_snapshot(), |rules| rules.is_settled());
+        if !is_settled {
+            Box::pin(self.first_responses(limits)).await;
+        }
+        self.rules.as_ref()?.resolved()
+    }
+
+    /// Waits for the first snapshot and for the rules. After a timeout the call proceeds, and its error describes the
+    /// state of the catalog.
+    #[cold]
+    async fn first_responses(&self, limits: &TimeLimits) {
+        let responses = async {
+            if let (true, Some(rules)) = (self.balancer.ready().await, &self.rules) {
+                rules.settle().await;
+            }
+        };
+        match limits.earliest() {
+            Some(at) => tokio::time::timeout_at(at, responses).await.unwrap_or_default(),
+            None => responses.await,
+        }
+    }
+
+    /// Returns where calls go: the targets of the rules, or else the service itself.
+    pub(super) fn targets(&self) -> Vec<TargetView> {
+        match self.rules.as_ref().and_then(|rules| rules.resolved()) {
+            Some(rules) => rules.views(),
+            None => {
+                let service = Arc::clone(self.balancer.snapshot().service());
+                vec![TargetView { service, subset: None, balancer: self.balancer.clone(), is_active: true }]
+            }
+        }
+    }
+}
+
+impl fmt::Debug for Destination {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.balancer.fmt(f)
+    }
+}
