@@ -2,7 +2,7 @@
 //!
 //! | Module | Subject |
 //! | --- | --- |
-//! | `contract` | the same cases against the testing kit, a control node and an external server |
+//! | `contract` | the same cases against the testing kit, a control node, Consul and an external server |
 //! | `application`, `examples` | applications with the SDK |
 //! | `sidecar`, `replacement` | applications with a sidecar; sidecars that are replaced under load |
 //! | `failover` | both with three servers whose leader is killed |

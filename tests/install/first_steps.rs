@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use callboard_tests::namespace::Namespace;
-use callboard_tests::{binaries, needs, wait};
+use callboard_tests::{binaries, consul, needs, wait};
 
 use crate::shell::{Session, commands};
 
@@ -26,14 +26,11 @@ fn prepare(folder: &Path) {
     fs::set_permissions(cargo, fs::Permissions::from_mode(0o755)).expect("setting the mode succeeds");
 }
 
-#[test]
-#[ignore = "needs root for network namespaces: cargo verify"]
-fn the_first_page_of_the_sidecar_works_when_pasted() {
+/// Pastes the commands of a page, and waits for lines in the log, of which each is given by its parts.
+fn paste(page: &str, listings: usize, lines: &[&[&str]]) {
     let bash = needs::program("bash");
     needs::program("curl");
-    let page = binaries::workspace().join("sidecar/docs/first-steps.md");
-    let page = fs::read_to_string(page).expect("the page exists");
-    let (stop, steps) = commands(&page).split_last().map(|(stop, steps)| (*stop, steps.concat())).expect("commands");
+    let (stop, steps) = commands(page).split_last().map(|(stop, steps)| (*stop, steps.concat())).expect("commands");
     let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     prepare(folder.path());
     // The last block ends what the others have started; before that, the test looks at it.
@@ -49,15 +46,37 @@ fn the_first_page_of_the_sidecar_works_when_pasted() {
         wait::until_true(text, LIMIT, || shell.stdout().contains(text));
     };
     printed("all steps done");
-    let logged = |parts: &[&str]| {
+    assert!(shell.stdout().matches("Directory listing for /").count() >= listings, "{}", shell.stdout());
+    for parts in lines {
         wait::until_true(&format!("a line with {parts:?} in the log"), LIMIT, || {
             shell.stderr().lines().any(|line| parts.iter().all(|part| line.contains(part)))
         });
-    };
-    assert!(shell.stdout().matches("Directory listing for /").count() >= 3, "{}", shell.stdout());
-    logged(&["GET \"/\" 200", "service=web", "instance=web-"]);
-    logged(&["GET \"/\" 200", "service=inbound:users", "caller=shop"]);
-    logged(&["DELETE \"/\" 403", "error=denied", "shop calling users: an intention denies the request"]);
+    }
     fs::write(folder.path().join("seen"), "").expect("writing succeeds");
     printed("all stopped");
+}
+
+fn page() -> String {
+    fs::read_to_string(binaries::workspace().join("sidecar/docs/first-steps.md")).expect("the page exists")
+}
+
+const CALL: &[&str] = &["GET \"/\" 200", "service=web", "instance=web-"];
+
+#[test]
+#[ignore = "needs root for network namespaces: cargo verify"]
+fn the_first_page_of_the_sidecar_works_when_pasted() {
+    let allowed = ["GET \"/\" 200", "service=inbound:users", "caller=shop"];
+    let denied = ["DELETE \"/\" 403", "error=denied", "shop calling users: an intention denies the request"];
+    paste(&page(), 3, &[CALL, &allowed, &denied]);
+}
+
+/// Without the section on TLS, whose intentions with `Permissions` are newer than this Consul.
+#[test]
+#[ignore = "needs Consul, and root for network namespaces: cargo verify"]
+fn the_first_page_of_the_sidecar_works_with_consul() {
+    let page = page();
+    let (before, rest) = page.split_once("callboard agent -dev").expect("the page starts a control node");
+    let agent = format!("'{}' {} -log-level=warn", needs::consul().display(), consul::ARGUMENTS.join(" "));
+    let sections = rest.split_inclusive("\n## ").filter(|section| !section.starts_with("Connect two services by TLS"));
+    paste(&format!("{before}{agent}{}", sections.collect::<String>()), 2, &[CALL]);
 }

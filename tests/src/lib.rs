@@ -5,6 +5,7 @@
 //! | `binaries` | builds the programs once and returns their paths |
 //! | `process` | a child process, killed when the value is dropped |
 //! | `node` | a control node on free ports: start, kill, start again |
+//! | `consul` | a real Consul agent |
 //! | `change_stream` | a client of change streams that keeps the rows |
 //! | `change_cost` | the CPU time of one change among many rows |
 //! | `member` | a member of a cluster |
@@ -32,6 +33,7 @@ pub mod cargo;
 pub mod change_cost;
 pub mod change_stream;
 pub mod conformance;
+pub mod consul;
 pub mod description;
 pub mod disk;
 pub mod dns;

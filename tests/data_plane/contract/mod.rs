@@ -1,4 +1,4 @@
-//! The same cases for three servers: the SDK's testing kit, the control node, and any server with Consul's API
+//! The same cases for four servers: the SDK's testing kit, the control node, Consul, and any server with Consul's API
 //! (`CALLBOARD_CONTRACT_ADDR=http://127.0.0.1:8500`).
 //!
 //! A case is a function of a [`server::Server`] in `catalog`, `store` or `locks`. The macro below makes a test of each
@@ -52,6 +52,15 @@ macro_rules! cases {
             fn $case() {
                 // The test harness blocks, so it starts before there is a runtime.
                 let mut server = super::server::Program::start();
+                super::block_on(super::$family::$case(&mut server));
+            })*
+        }
+
+        mod consul {
+            $(#[test]
+            #[ignore = "needs Consul: cargo verify"]
+            fn $case() {
+                let mut server = callboard_tests::consul::Consul::dev();
                 super::block_on(super::$family::$case(&mut server));
             })*
         }

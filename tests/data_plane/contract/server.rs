@@ -1,9 +1,10 @@
-//! The servers of the suite: the SDK's testing kit, the control node as a program, and an external one.
+//! The servers of the suite: the SDK's testing kit, the control node as a program, Consul, and an external one.
 //!
 //! Cases only use this trait, so they never depend on the kind of server.
 
 use callboard::testing::Registry;
 use callboard::{Client, ClientBuilder};
+use callboard_tests::consul::Consul;
 use callboard_tests::needs;
 use callboard_tests::node::Node;
 
@@ -66,6 +67,16 @@ impl Server for Program {
 
     fn lose_data(&mut self) {
         self.0 = self.0.take().map(Node::killed_and_started_in_place);
+    }
+}
+
+impl Server for Consul {
+    fn builder(&self) -> ClientBuilder {
+        Client::builder().server(self.http.address.to_string())
+    }
+
+    fn lose_data(&mut self) {
+        self.restart();
     }
 }
 

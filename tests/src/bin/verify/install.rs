@@ -1,5 +1,5 @@
-//! Installs what the suites use: Debian packages on the machine; Python packages, npm packages and cargo tools in `.cache`
-//! of the checkout. Installed ones are kept.
+//! Installs what the suites use: Debian packages on the machine; Python packages, npm packages, Consul and cargo tools in
+//! `.cache` of the checkout. Installed ones are kept.
 //!
 //! A failed installation is an error in continuous integration; elsewhere, the tests that need it are reported as ignored.
 
@@ -64,6 +64,9 @@ const NPM: [(&str, &str); 9] = [
     ("htm", "3.1.1"),
 ];
 
+/// The version of Consul that conda-forge has. Its licence is the MPL 2.0.
+const CONSUL: &str = "1.7.3";
+
 /// The version of consul-template.
 const CONSUL_TEMPLATE: &str = "v0.41.1";
 
@@ -71,7 +74,7 @@ const CONSUL_TEMPLATE: &str = "v0.41.1";
 pub(crate) fn everything() -> Outcome {
     // The others may need programs of the Debian packages. They mostly wait for downloads, so they run side by side.
     let first = debian();
-    let others: [fn() -> Result<(), String>; 5] = [python, npm, rs_consul, go, java];
+    let others: [fn() -> Result<(), String>; 6] = [python, npm, consul, rs_consul, go, java];
     let others = std::thread::scope(|scope| {
         let running = others.map(|install| scope.spawn(install));
         running.map(|install| install.join().unwrap_or_else(|_| Err("an installation panicked".to_owned())))
@@ -102,17 +105,26 @@ fn from_conda_forge(name: &str, version: &str) -> Option<PathBuf> {
     if in_path(name) || !in_path("micromamba") {
         return None;
     }
-    let folder = cache("conda").ok()?.join(name);
+    conda(name, version).inspect_err(|problem| eprintln!("{name} is not available from conda-forge: {problem}")).ok()
+}
+
+/// Installs a package of conda-forge, and returns the path of the program with its name.
+fn conda(name: &str, version: &str) -> Result<PathBuf, String> {
+    let folder = cache("conda")?.join(name);
     let program = folder.join("bin").join(name);
     if !program.is_file() {
+        if !in_path("micromamba") {
+            return Err(format!("micromamba is missing, which installs {name}"));
+        }
         let mut install = Command::new("micromamba");
         install.args(["create", "--quiet", "--yes", "--override-channels", "--channel", "conda-forge", "--prefix"]);
-        install.arg(folder).arg(format!("{name}={version}"));
-        run(&mut install)
-            .inspect_err(|problem| eprintln!("{name} is not available from conda-forge: {problem}"))
-            .ok()?;
+        run(install.arg(folder).arg(format!("{name}={version}")))?;
     }
-    Some(program)
+    Ok(program)
+}
+
+fn consul() -> Result<(), String> {
+    conda("consul", CONSUL).map(drop)
 }
 
 /// Returns the path of cargo-hack, which checks each feature of a package alone.
