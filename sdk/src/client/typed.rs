@@ -149,8 +149,7 @@ impl Client {
     where
         T: DeserializeOwned + Send + Sync + 'static,
     {
-        let path = format!("/v1/config/{}/{}", escape(kind), escape(name));
-        let query = QueryLoop::json(&self.registry(), path, self.query());
+        let query = QueryLoop::config_entry(&self.registry(), kind, name);
         let key = format!("{kind}/{name}");
         WatchedValue::start(&self.registry(), query, Value::unknown(), move |known: &Arc<Value<T>>, update| {
             Value::next(known, update, |entry: serde_json::Value| {

@@ -402,6 +402,8 @@ fn exists(result: Result<ApiResponse, Error>) -> Result<bool, Error> {
     match result {
         Ok(_) => Ok(true),
         Err(error) if error.status() == Some(StatusCode::NOT_FOUND) => Ok(false),
+        // Consul 1.7 reports an unknown check with status 500.
+        Err(Error::Status { text, .. }) if text.contains("does not have associated TTL") => Ok(false),
         Err(error) => Err(error),
     }
 }

@@ -7,8 +7,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use callboard_proto::Index;
 use callboard_proto::api::meta::{self, ReadMeta};
-use callboard_proto::api::query::ReadOptions;
+use callboard_proto::api::query::{ReadOptions, escape};
 use http::StatusCode;
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
@@ -45,6 +46,17 @@ pub(crate) struct QueryLoop<T> {
     resume: Instant,
     has_value: bool,
     read: ReadResponse<T>,
+    // For config entries: returns the index of a value's last change.
+    modified: Option<fn(&T) -> Index>,
+}
+
+impl QueryLoop<serde_json::Value> {
+    /// Builds the loop for one config entry.
+    pub(crate) fn config_entry(registry: &RegistryHandle, kind: &str, name: &str) -> Self {
+        let path = format!("/v1/config/{}/{}", escape(kind), escape(name));
+        let query = Self::json(registry, path, BlockingQuery::new(query_settings(registry)));
+        Self { modified: Some(|entry| Index(entry["ModifyIndex"].as_u64().unwrap_or_default())), ..query }
+    }
 }
 
 impl<T> QueryLoop<T> {
@@ -56,7 +68,16 @@ impl<T> QueryLoop<T> {
         read: impl Fn(&ApiResponse) -> Result<Option<T>, Error> + Send + Sync + 'static,
     ) -> Self {
         let (api, now) = (Arc::clone(registry.api()), Instant::now());
-        Self { api, path, query, rate: TokenBucket::queries(now), resume: now, has_value: false, read: Box::new(read) }
+        Self {
+            api,
+            path,
+            query,
+            rate: TokenBucket::queries(now),
+            resume: now,
+            has_value: false,
+            read: Box::new(read),
+            modified: None,
+        }
     }
 
     /// Builds the loop for a path whose responses are JSON values.
@@ -107,7 +128,18 @@ impl<T> QueryLoop<T> {
     }
 
     async fn send(&self) -> Result<(Option<T>, ReadMeta), Error> {
-        let response = self.api.read_raw(&self.path, &read_options(&self.query)).await?;
+        let options = read_options(&self.query);
+        let (value, meta) = self.read_once(&options).await?;
+        // When a config entry is deleted during a blocking query, Consul 1.7 returns it once more, with the new index.
+        let modified = self.modified.zip(value.as_ref()).map(|(modified, value)| modified(value));
+        if modified.zip(options.index).is_some_and(|(modified, seen)| modified <= seen && seen < meta.index) {
+            return self.read_once(&ReadOptions { index: None, wait: None, ..options }).await;
+        }
+        Ok((value, meta))
+    }
+
+    async fn read_once(&self, options: &ReadOptions) -> Result<(Option<T>, ReadMeta), Error> {
+        let response = self.api.read_raw(&self.path, options).await?;
         let doing = format!("GET {}", self.path.split('?').next().unwrap_or(&self.path));
         // A 404 with an index means that there is no value; without an index the query itself is wrong.
         let absent = response.status == StatusCode::NOT_FOUND && response.header(meta::INDEX).is_some();

@@ -151,13 +151,12 @@ pub(crate) async fn invalid_requests_are_refused(server: &mut dyn Server) {
     let (client, name) = (server.client(), unique("web"));
     let refused = client.register(service(&name).address("0.0.0.0")).await.expect_err("0.0.0.0 is refused");
     assert!(refused.status().is_some_and(|status| status.is_client_error()) && !refused.is_retryable(), "{refused}");
-    let unknown = client
-        .agent_check_update("no-such-check", CheckStatus::Passing, "", None)
-        .await
-        .expect_err("an unknown check is refused");
-    assert_eq!(unknown.status().map(|status| status.as_u16()), Some(404), "{unknown}");
-    let unknown = client.agent_service_deregister("no-such-instance").await.expect_err("an unknown check is refused");
-    assert_eq!(unknown.status().map(|status| status.as_u16()), Some(404), "{unknown}");
+    let results = [
+        client.agent_check_update("no-such-check", CheckStatus::Passing, "", None).await,
+        client.agent_service_deregister("no-such-instance").await,
+    ];
+    let statuses = results.map(|result| result.err().map_or(200, |error| error.status().expect("a status").as_u16()));
+    assert_eq!(statuses, server.unknown_id_statuses());
     let index = ReadOptions { filter: Some("no sense".into()), ..ReadOptions::default() };
     let bad = client.health_service(&name, false, &index).await.expect_err("a malformed filter is refused");
     assert!(bad.status().is_some_and(|status| status.as_u16() >= 400), "{bad}");

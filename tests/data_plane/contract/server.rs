@@ -20,6 +20,11 @@ pub(crate) trait Server {
     /// Deletes all data of the server, so that its index starts again.
     fn lose_data(&mut self);
 
+    /// The statuses for the update of an unknown check, and for the deregistration of an unknown instance.
+    fn unknown_id_statuses(&self) -> [u16; 2] {
+        [404, 404]
+    }
+
     /// Creates a client with default settings.
     fn client(&self) -> Client {
         self.builder().build().expect("the settings are valid")
@@ -77,6 +82,10 @@ impl Server for Consul {
 
     fn lose_data(&mut self) {
         self.restart();
+    }
+
+    fn unknown_id_statuses(&self) -> [u16; 2] {
+        [500, 200]
     }
 }
 
