@@ -11,6 +11,7 @@
 //! | retries, deadlines, hedging, limits | [`call::guide`] |
 //! | choose a policy, hash by key, zones, subsets | [`balance::guide`] |
 //! | send a part of the calls to a new version | [`route::guide`] |
+//! | limit the requests that an instance serves | [`rate_limit`] |
 //! | watch a key as a value of the application | [`Client::watch_key`] |
 //! | locks, elections, semaphores | [`lock::guide`] |
 //! | test an application without a registry | `testing::guide` (feature `testing`) |
@@ -66,6 +67,7 @@ pub mod mesh;
 pub mod metrics;
 mod net;
 pub mod peers;
+pub mod rate_limit;
 pub mod registration;
 mod registry;
 pub mod request;

@@ -70,6 +70,8 @@ fn grpc(headers: &HeaderMap) -> Option<Outcome> {
     // Compared as text, so that a malformed status is a failure.
     Some(match status.as_bytes() {
         b"0" | b"1" | b"3" | b"5" | b"6" | b"7" | b"9" | b"10" | b"11" | b"12" | b"16" => Outcome::Success,
+        // Like status 429. Ejecting the instance would push the others over their limits too.
+        b"8" if headers.get("x-callboard-error").is_some_and(|kind| kind == "rate-limited") => Outcome::Success,
         _ => Outcome::Failed,
     })
 }

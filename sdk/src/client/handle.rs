@@ -33,7 +33,7 @@ const RECENT: Duration = Duration::from_secs(30);
 /// A client of the registry. Clones are the same client. Must be used within a tokio runtime.
 #[derive(Clone)]
 pub struct Client {
-    base: Arc<Base>,
+    pub(super) base: Arc<Base>,
     started: Arc<Started>,
     /// The results of [`Self::service`], by lower-case name.
     pub(super) services: Arc<Mutex<HashMap<String, ServiceClient>>>,

@@ -12,6 +12,7 @@ mod kv;
 mod locks;
 #[cfg(feature = "tls")]
 mod mesh;
+mod rate_limit;
 mod requests;
 mod service;
 mod session;

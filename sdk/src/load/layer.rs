@@ -101,7 +101,7 @@ where
 
 /// Builds the response to a request beyond its caller's bound.
 fn refusal<R>(load: Load, bound: u32) -> Response<ReportedBody<R>> {
-    let mut response = Response::new(ReportedBody { inner: None, _serving: None });
+    let mut response = Response::new(ReportedBody::default());
     *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
     Undelivered::Overloaded.mark(&mut response);
     report(&mut response, load);
@@ -114,6 +114,12 @@ fn refusal<R>(load: Load, bound: u32) -> Response<ReportedBody<R>> {
 pub struct ReportedBody<R> {
     inner: Option<R>,
     _serving: Option<Serving>,
+}
+
+impl<R> Default for ReportedBody<R> {
+    fn default() -> Self {
+        Self { inner: None, _serving: None }
+    }
 }
 
 impl<R: Body + Unpin> Body for ReportedBody<R> {

@@ -195,6 +195,11 @@ impl Service {
         self
     }
 
+    /// Returns the URLs that the control node checks.
+    pub(crate) fn checked_urls(&self) -> impl Iterator<Item = http::Uri> {
+        self.request.check.iter().chain(&self.request.checks).filter_map(|check| check.http.parse().ok())
+    }
+
     /// Adds a check of the control node: a GET of the URL must respond with a 2xx status.
     pub fn check_http(self, url: impl Into<String>, every: Duration) -> Self {
         self.check(CheckRequest { http: url.into(), interval: every.into(), ..CheckRequest::default() })

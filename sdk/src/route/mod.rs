@@ -14,6 +14,7 @@ mod entries;
 mod error;
 mod hash;
 mod matcher;
+mod normal_path;
 mod retry;
 mod rules;
 mod split;
@@ -23,6 +24,7 @@ mod tests;
 
 pub use call_view::{CallView, SourceAddress};
 pub use error::RuleError;
+pub(crate) use normal_path::normalized;
 
 // Internals, public for the other crates of this workspace and for programs written for earlier releases.
 #[doc(hidden)]

@@ -35,11 +35,13 @@ pub(crate) enum Failure {
     Denied,
     /// The client abandoned its request. No client receives this; it is only counted and logged.
     Cancelled,
+    /// The rate limit of the application is reached.
+    RateLimited,
 }
 
 impl Failure {
     /// All kinds, in the order of their counters.
-    pub(crate) const ALL: [Failure; 14] = [
+    pub(crate) const ALL: [Failure; 15] = [
         Failure::BadRequest,
         Failure::NoRoute,
         Failure::TooManyServices,
@@ -54,6 +56,7 @@ impl Failure {
         Failure::BadAnswer,
         Failure::Denied,
         Failure::Cancelled,
+        Failure::RateLimited,
     ];
 
     /// The name in the header and in the metrics.
@@ -73,6 +76,7 @@ impl Failure {
             Failure::BadAnswer => "bad-answer",
             Failure::Denied => "denied",
             Failure::Cancelled => "cancelled",
+            Failure::RateLimited => "rate-limited",
         }
     }
 
@@ -102,19 +106,21 @@ impl Failure {
             Failure::ClientTimeout => StatusCode::REQUEST_TIMEOUT,
             Failure::Unsupported => StatusCode::NOT_IMPLEMENTED,
             Failure::Denied => StatusCode::FORBIDDEN,
+            Failure::RateLimited => StatusCode::TOO_MANY_REQUESTS,
             // nginx logs 499 for this case, so log tools recognize it.
             Failure::Cancelled => StatusCode::from_u16(499).unwrap_or(StatusCode::BAD_REQUEST),
         }
     }
 
-    /// The status for a gRPC client: gRPC's mapping of the HTTP status, except that timeouts and cancellations have
-    /// their own codes.
+    /// The status for a gRPC client: gRPC's mapping of the HTTP status, except that timeouts, cancellations and
+    /// rate limits have their own codes.
     pub(super) fn grpc_status(self) -> u16 {
         match self {
             Failure::BadRequest => 13,
             Failure::NoRoute | Failure::Unsupported => 12,
             Failure::Timeout | Failure::ClientTimeout => 4,
             Failure::Denied => 7,
+            Failure::RateLimited => 8,
             Failure::Cancelled => 1,
             Failure::TooManyServices
             | Failure::NoEndpoint

@@ -13,10 +13,13 @@ use callboard::call::Undelivered;
 use callboard::endpoint::Load;
 use callboard::load::{self, BOUND_HEADER, LoadReporter};
 use callboard::mesh::{Intentions, Mesh};
+use callboard::rate_limit::RateLimiter;
 use callboard::route::CallView;
+use http::header::RETRY_AFTER;
 use http::{HeaderValue, Request, Response};
 
 use crate::clients::client_io::ClientStream;
+use crate::config::ServiceConfig;
 use crate::forward::answer::AnswerForm;
 use crate::forward::failure::Failure;
 use crate::forward::http as forward_http;
@@ -24,6 +27,7 @@ use crate::forward::request_body::RequestBody;
 use crate::forward::response_body::ResponseBody;
 use crate::ports::socket::Socket;
 use crate::telemetry::report::Report;
+use crate::upstreams::directory::Directory;
 use crate::upstreams::upstream::WorkerUpstream;
 use crate::workers::worker::Client;
 
@@ -37,6 +41,8 @@ pub(crate) struct Inbound {
     reporter: LoadReporter,
     requests_max: u32,
     guard: Option<Guard>,
+    /// Shared by all workers; none without a registry.
+    limiter: Option<RateLimiter>,
 }
 
 /// Identifies callers, and decides about their requests.
@@ -46,6 +52,19 @@ pub(crate) struct Guard {
     pub(crate) intentions: Intentions,
 }
 
+/// Follows the rate limits of the application, if there is a registry.
+pub(crate) fn rate_limiter(
+    directory: &Directory,
+    service: &ServiceConfig,
+) -> Result<Option<RateLimiter>, callboard::Error> {
+    let Some(client) = directory.client(None)? else { return Ok(None) };
+    let limiter = client.rate_limiter(&callboard::Service::new(&service.name))?;
+    Ok(Some(match &service.check_http {
+        Some(path) => limiter.health_path(path),
+        None => limiter,
+    }))
+}
+
 impl Inbound {
     /// `application` has a single endpoint: the port of the local application.
     pub(crate) fn new(
@@ -53,8 +72,9 @@ impl Inbound {
         reporter: LoadReporter,
         requests_max: u32,
         guard: Option<Guard>,
+        limiter: Option<RateLimiter>,
     ) -> Inbound {
-        Inbound { application, reporter, requests_max, guard }
+        Inbound { application, reporter, requests_max, guard, limiter }
     }
 
     /// Returns the application.
@@ -97,6 +117,9 @@ impl Inbound {
         if client.worker.application_ending.load(Relaxed) {
             return self.refuse_closing(AnswerForm::of(request.headers()));
         }
+        if self.limiter.as_ref().is_some_and(|limiter| !limiter.admit(&request)) {
+            return self.refuse_rate(AnswerForm::of(request.headers()));
+        }
         let bound = request.headers().get(BOUND_HEADER).and_then(load::read_bound);
         let max = bound.unwrap_or(u32::MAX).min(self.requests_max);
         let Some(serving) = self.reporter.begin_within(max) else {
@@ -108,6 +131,13 @@ impl Inbound {
         // This request will have ended when the caller reads the header.
         let load = Load { in_flight: load.in_flight.saturating_sub(1), ..load };
         load::report(&mut response, load);
+        response
+    }
+
+    fn refuse_rate(&self, form: AnswerForm) -> Response<ResponseBody> {
+        let text = format_args!("calling {}: rate limit reached", self.application.upstream.label);
+        let mut response = self.answer(Failure::RateLimited, form, text);
+        response.headers_mut().insert(RETRY_AFTER, HeaderValue::from_static("1"));
         response
     }
 

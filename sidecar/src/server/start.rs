@@ -33,7 +33,7 @@ use crate::ports::handover::{Predecessor, Successor};
 use crate::ports::inherited::Inherited;
 use crate::ports::socket::{BoundSocket, Listener};
 use crate::ports::upstream_ports::Ports;
-use crate::routing::inbound::{Guard, Inbound};
+use crate::routing::inbound::{Guard, Inbound, rate_limiter};
 use crate::routing::outbound::Outbound;
 use crate::telemetry::access_log::AccessLog;
 use crate::telemetry::ejection_log;
@@ -394,10 +394,17 @@ async fn open_inbound(
         }
     };
     let reporter = LoadReporter::new();
+    let limiter = rate_limiter(directory, service).map_err(Error::Client)?;
     let locals = directory.application(service, inbound).map_err(Error::Client)?;
     let target = |local| match inbound.protocol {
         Protocol::Tcp => ListenerTarget::Upstream(Arc::new(RwLock::new(local))),
-        _ => ListenerTarget::Inbound(Inbound::new(local, reporter.clone(), inbound.requests_max, guard.clone())),
+        _ => ListenerTarget::Inbound(Inbound::new(
+            local,
+            reporter.clone(),
+            inbound.requests_max,
+            guard.clone(),
+            limiter.clone(),
+        )),
     };
     open(bound, locals.into_iter().map(target), inbound.accept_proxy_protocol, workers);
     let probed = SocketAddr::new(address.ip(), 0);

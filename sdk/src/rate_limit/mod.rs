@@ -1,0 +1,15 @@
+//! Limits the rate of the requests that an instance serves.
+//!
+#![doc = include_str!("../../docs/rate-limits.md")]
+
+mod bucket;
+mod follow;
+mod layer;
+mod limiter;
+mod limits;
+
+pub use layer::{RateLimit, RateLimitLayer};
+pub use limiter::RateLimiter;
+// Public for the control node.
+#[doc(hidden)]
+pub use limits::validate;
