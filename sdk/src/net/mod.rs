@@ -22,6 +22,8 @@ mod small_write;
 mod tasks;
 #[cfg(feature = "tls")]
 mod tls;
+#[cfg(feature = "tls")]
+mod tls_files;
 mod tls_options;
 mod upgraded;
 mod upload;

@@ -1,7 +1,7 @@
 //! TLS connections to the registry's servers.
 //!
-//! [`Tls`] is built once from [`TlsOptions`]. Health probes have their own settings (`check::tls`) and share the
-//! verifier that accepts any certificate.
+//! [`Tls`] is built from [`TlsOptions`], and again when their files change. Health probes have their own settings
+//! (`check::tls`) and share the verifier that accepts any certificate.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -17,6 +17,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
+use super::tls_files::{Build, TlsFiles};
 use super::tls_options::TlsOptions;
 use crate::error::Error;
 
@@ -56,6 +57,14 @@ impl TlsOptions {
     /// # Errors
     /// [`Error::Config`] names the file or setting that cannot be used.
     pub(crate) fn load(&self) -> Result<Tls, Error> {
+        self.follow(|options| {
+            let mut config = options.config()?;
+            config.alpn_protocols = vec![b"http/1.1".to_vec()];
+            Ok(config)
+        })
+    }
+
+    fn config(&self) -> Result<ClientConfig, Error> {
         let failed = |error: &dyn std::fmt::Display| bad(error.to_string());
         let builder = versions(ring::default_provider()).map_err(|error| failed(&error))?;
         let builder = if self.verify {
@@ -63,25 +72,28 @@ impl TlsOptions {
         } else {
             builder.dangerous().with_custom_certificate_verifier(Arc::new(AnyCertificate(ring::default_provider())))
         };
-        let mut config = match (&self.client_cert, &self.client_key) {
-            (None, None) => builder.with_no_client_auth(),
+        match (&self.client_cert, &self.client_key) {
+            (None, None) => Ok(builder.with_no_client_auth()),
             (Some(cert), Some(key)) => {
                 let chain = certificates(cert)?;
                 let bytes = std::fs::read(key).map_err(|error| bad(format!("reading {}: {error}", key.display())))?;
                 let key = PrivateKeyDer::from_pem_slice(&bytes)
                     .map_err(|_| bad(format!("{} holds no private key in PEM", key.display())))?;
-                builder.with_client_auth_cert(chain, key).map_err(|error| failed(&error))?
+                builder.with_client_auth_cert(chain, key).map_err(|error| failed(&error))
             }
-            (Some(_), None) => return Err(bad("a client certificate needs its key (client_key)".to_owned())),
-            (None, Some(_)) => return Err(bad("a client key needs its certificate (client_cert)".to_owned())),
-        };
-        config.alpn_protocols = vec![b"http/1.1".to_vec()];
+            (Some(_), None) => Err(bad("a client certificate needs its key (client_key)".to_owned())),
+            (None, Some(_)) => Err(bad("a client key needs its certificate (client_cert)".to_owned())),
+        }
+    }
+
+    fn follow(&self, build: Build) -> Result<Tls, Error> {
+        let source = Source::Files(Arc::new(TlsFiles::load(self, build)?));
         let name = |name: &String| {
             ServerName::try_from(name.clone())
                 .map_err(|_| bad(format!("{name:?} is neither a DNS name nor an address")))
         };
         let server_name = self.server_name.as_ref().filter(|name| !name.is_empty()).map(name).transpose()?;
-        Ok(Tls { config: Arc::new(config), server_name, verifiers: None })
+        Ok(Tls { source, server_name })
     }
 
     fn roots(&self) -> Result<RootCertStore, Error> {
@@ -132,9 +144,15 @@ pub(crate) fn versions(provider: CryptoProvider) -> Result<ConfigBuilder<ClientC
 /// Opens TLS connections; clones share one configuration.
 #[derive(Clone)]
 pub struct Tls {
-    config: Arc<ClientConfig>,
+    source: Source,
     server_name: Option<ServerName<'static>>,
-    verifiers: Option<Arc<ServiceVerifiers>>,
+}
+
+/// Where the certificates come from.
+#[derive(Clone)]
+enum Source {
+    Files(Arc<TlsFiles>),
+    Mesh(Arc<ClientConfig>, Arc<ServiceVerifiers>),
 }
 
 /// Makes the verifier for the certificates of a service.
@@ -148,16 +166,14 @@ impl std::fmt::Debug for Tls {
 }
 
 impl Tls {
-    /// Reads the files of the options, for connections to services that have certificates of their own.
+    /// Reads the files of the options, for connections to services that have certificates of their own. When a
+    /// file is replaced, new connections use it.
     ///
     /// # Errors
     /// [`Error::Config`] names the file or setting that cannot be used.
     pub fn new(options: &TlsOptions) -> Result<Self, Error> {
-        let Self { config, server_name, verifiers } = options.load()?;
-        let mut config = ClientConfig::clone(&config);
-        // The protocol is known from the settings of the calls.
-        config.alpn_protocols.clear();
-        Ok(Self { config: Arc::new(config), server_name, verifiers })
+        // No protocol is negotiated: it is known from the settings of the calls.
+        options.follow(TlsOptions::config)
     }
 
     /// Wraps a configuration that verifies the service in the certificate, not the name of the server.
@@ -165,17 +181,17 @@ impl Tls {
         config: ClientConfig,
         verifiers: impl Fn(&str) -> Arc<dyn ServerCertVerifier> + Send + Sync + 'static,
     ) -> Self {
-        Self { config: Arc::new(config), server_name: None, verifiers: Some(Arc::new(verifiers)) }
+        Self { source: Source::Mesh(Arc::new(config), Arc::new(verifiers)), server_name: None }
     }
 
     /// Returns the TLS configuration for another service, to which rules lead calls.
     pub(super) fn for_service(&self, service: &str) -> Self {
-        let Some(verifiers) = &self.verifiers else { return self.clone() };
-        let mut config = ClientConfig::clone(&self.config);
+        let Source::Mesh(config, verifiers) = &self.source else { return self.clone() };
+        let mut config = ClientConfig::clone(config);
         config.dangerous().set_certificate_verifier(verifiers(service));
         // A resumed session is not verified again.
         config.resumption = Resumption::default();
-        Self { config: Arc::new(config), ..self.clone() }
+        Self { source: Source::Mesh(Arc::new(config), Arc::clone(verifiers)), server_name: None }
     }
 
     /// Performs the TLS handshake and returns the certificates of the server.
@@ -196,7 +212,11 @@ impl Tls {
                     .map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?
             }
         };
-        TlsConnector::from(self.config.clone()).connect(name, stream).await
+        let config = match self.source.clone() {
+            Source::Files(files) => tokio::task::spawn_blocking(move || files.current()).await?,
+            Source::Mesh(config, _) => config,
+        };
+        TlsConnector::from(config).connect(name, stream).await
     }
 }
 

@@ -1,0 +1,94 @@
+//! Follows the files of a TLS configuration, so that a renewed certificate or CA needs no restart.
+//!
+//! The files are examined before each handshake. Files that cannot be used, such as a certificate whose key is not
+//! written yet, leave the previous configuration in effect.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use parking_lot::Mutex;
+use rustls::ClientConfig;
+use tracing::{info, warn};
+
+use super::tls_options::TlsOptions;
+use crate::error::{Error, chain};
+
+/// Reads the files.
+pub(super) type Build = fn(&TlsOptions) -> Result<ClientConfig, Error>;
+
+/// The configuration of the latest usable files.
+pub(super) struct TlsFiles {
+    options: TlsOptions,
+    build: Build,
+    loaded: Mutex<Loaded>,
+}
+
+struct Loaded {
+    config: Arc<ClientConfig>,
+    versions: Vec<Option<Version>>,
+    /// The failure that was logged last.
+    failure: Option<String>,
+}
+
+/// Changes with the content of a file, also when a link to it is replaced.
+#[derive(PartialEq)]
+struct Version {
+    length: u64,
+    modified: Option<SystemTime>,
+    /// The inode and the time of its change, because tools may preserve the time of modification.
+    #[cfg(unix)]
+    inode: (u64, i64, i64),
+}
+
+impl TlsFiles {
+    pub(super) fn load(options: &TlsOptions, build: Build) -> Result<Self, Error> {
+        // Before the files are read, so that a change in between is noticed later.
+        let versions = versions(options);
+        let loaded = Loaded { config: Arc::new(build(options)?), versions, failure: None };
+        Ok(Self { options: options.clone(), build, loaded: Mutex::new(loaded) })
+    }
+
+    /// Returns the configuration for a handshake. Blocks on the file system.
+    pub(super) fn current(&self) -> Arc<ClientConfig> {
+        let mut loaded = self.loaded.lock();
+        let versions = versions(&self.options);
+        if versions != loaded.versions {
+            match (self.build)(&self.options).map_err(|error| chain(&error)) {
+                Ok(config) => {
+                    info!("TLS files changed; new connections use them");
+                    // Its session cache is empty, so no session of the old certificate is resumed.
+                    *loaded = Loaded { config: Arc::new(config), versions, failure: None };
+                }
+                Err(error) if loaded.failure.as_ref() == Some(&error) => {}
+                Err(error) => {
+                    warn!(error, "could not use the changed TLS files; keeping the previous ones");
+                    loaded.failure = Some(error);
+                }
+            }
+        }
+        Arc::clone(&loaded.config)
+    }
+}
+
+/// Returns the versions of all files. One that cannot be examined has none; reading it then reports the reason.
+fn versions(options: &TlsOptions) -> Vec<Option<Version>> {
+    let entries = options.ca_path.iter().filter_map(|directory| directory.read_dir().ok()).flatten().flatten();
+    let mut paths: Vec<PathBuf> = entries.map(|entry| entry.path()).collect();
+    paths.sort();
+    let named = [&options.ca_file, &options.client_cert, &options.client_key];
+    named.into_iter().flatten().chain(&paths).map(|path| version(path)).collect()
+}
+
+fn version(path: &Path) -> Option<Version> {
+    #[cfg(unix)]
+    use std::os::unix::fs::MetadataExt;
+
+    let data = path.metadata().ok()?;
+    Some(Version {
+        length: data.len(),
+        modified: data.modified().ok(),
+        #[cfg(unix)]
+        inode: (data.ino(), data.ctime(), data.ctime_nsec()),
+    })
+}
