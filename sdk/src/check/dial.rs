@@ -4,6 +4,7 @@
 //! network probe.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use callboard_proto::definition::Tls;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -15,6 +16,15 @@ use super::tls::{Alpn, TlsClients};
 
 /// Maximum number of addresses tried for one name.
 const ADDRESSES_MAX: usize = 16;
+
+/// How probes reach their targets.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Network {
+    pub(crate) tls: Arc<TlsClients>,
+    /// The Unix socket that takes the place of every address without TLS.
+    #[cfg(unix)]
+    pub(crate) socket: Option<Arc<std::path::Path>>,
+}
 
 /// An open connection, with or without TLS.
 pub(crate) trait Io: AsyncRead + AsyncWrite + Unpin + Send {}
@@ -58,18 +68,23 @@ pub(crate) async fn connect(address: &str, deadline: Instant) -> Result<TcpStrea
 
 /// Connects, and adds TLS if it is configured.
 pub(crate) async fn open(
-    clients: &TlsClients,
+    network: &Network,
     address: &str,
     tls: Option<&Tls>,
     alpn: Alpn,
     deadline: Instant,
 ) -> Result<Box<dyn Io>, Fault> {
+    #[cfg(unix)]
+    if let (Some(path), None) = (&network.socket, tls) {
+        let failed = |error| Fault(format!("connecting to unix:{}: {}", path.display(), words(&error)));
+        return Ok(Box::new(tokio::net::UnixStream::connect(path).await.map_err(failed)?));
+    }
     let stream = connect(address, deadline).await?;
     // A probe is one small request; delaying it would increase the measured latency.
     let _ = stream.set_nodelay(true);
     match tls {
         None => Ok(Box::new(stream)),
-        Some(tls) => Ok(Box::new(clients.handshake(stream, host_of(address), tls, alpn).await?)),
+        Some(tls) => Ok(Box::new(network.tls.handshake(stream, host_of(address), tls, alpn).await?)),
     }
 }
 

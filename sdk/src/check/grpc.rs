@@ -11,16 +11,16 @@ use http::{HeaderMap, Request, Uri};
 use tokio::time::Instant;
 
 use super::answer::{Answer, USER_AGENT};
-use super::dial::{Io, open};
+use super::dial::{Io, Network, open};
 use super::fault::{Fault, chain};
 use super::http2::{drive, handshake};
-use super::tls::{Alpn, TlsClients};
+use super::tls::Alpn;
 
 /// A valid response has a few bytes; a longer one is not of this protocol.
 const ANSWER_MAX: usize = 4096;
 
 pub(crate) async fn run(
-    clients: &TlsClients,
+    network: &Network,
     address: &str,
     service: &str,
     tls: Option<&Tls>,
@@ -28,7 +28,7 @@ pub(crate) async fn run(
 ) -> Result<Answer, Fault> {
     let target = target(address, service);
     let named = |fault: Fault| Fault(format!("gRPC check {target}: {fault}"));
-    let stream = open(clients, address, tls, Alpn::H2, deadline).await.map_err(named)?;
+    let stream = open(network, address, tls, Alpn::H2, deadline).await.map_err(named)?;
     let scheme = if tls.is_some() { "https" } else { "http" };
     let status = check_health(stream, scheme, address, service).await.map_err(named)?;
     Ok(match status {

@@ -6,18 +6,18 @@ use h2::Ping;
 use tokio::time::Instant;
 
 use super::answer::Answer;
-use super::dial::open;
+use super::dial::{Network, open};
 use super::fault::{Fault, chain};
 use super::http2::{drive, handshake};
-use super::tls::{Alpn, TlsClients};
+use super::tls::Alpn;
 
 pub(crate) async fn run(
-    clients: &TlsClients,
+    network: &Network,
     address: &str,
     tls: Option<&Tls>,
     deadline: Instant,
 ) -> Result<Answer, Fault> {
-    let stream = open(clients, address, tls, Alpn::H2, deadline).await.map_err(|fault| failed(&fault.0))?;
+    let stream = open(network, address, tls, Alpn::H2, deadline).await.map_err(|fault| failed(&fault.0))?;
     // Without the sender the connection would close before the ping is acknowledged.
     let (_sender, mut connection) = handshake(stream).await.map_err(|error| failed(&chain(&error)))?;
     let Some(mut pinger) = connection.ping_pong() else { return Err(failed("no ping on this connection")) };

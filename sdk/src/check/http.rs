@@ -17,18 +17,18 @@ use hyper_util::rt::TokioIo;
 use tokio::time::{Instant, timeout_at};
 
 use super::answer::{Answer, USER_AGENT};
-use super::dial::open;
+use super::dial::{Network, open};
 use super::fault::{Fault, chain};
 use super::http2::drive;
 use super::redirect;
 use super::redirect::REDIRECTS_MAX;
-use super::tls::{Alpn, TlsClients};
+use super::tls::Alpn;
 
 /// Maximum size of the response headers, in bytes.
 const HEAD_MAX: usize = 64 * 1024;
 
 pub(crate) async fn run(
-    clients: &TlsClients,
+    network: &Network,
     probe: &HttpProbe,
     output_max: usize,
     deadline: Instant,
@@ -36,7 +36,7 @@ pub(crate) async fn run(
     let named = |fault: Fault| Fault(format!("HTTP {} {}: {fault}", probe.method, probe.url));
     let mut hop = Hop::first(probe).map_err(named)?;
     for _ in 0..=REDIRECTS_MAX {
-        match hop.send(clients, probe, output_max, deadline).await.map_err(named)? {
+        match hop.send(network, probe, output_max, deadline).await.map_err(named)? {
             Next::Done { status, line, body } => {
                 let output = format!("HTTP {} {}: {line} Output: {body}", probe.method, probe.url);
                 return Ok(Answer::new(grade(status), output));
@@ -93,7 +93,7 @@ impl Hop {
 
     async fn send(
         self,
-        clients: &TlsClients,
+        network: &Network,
         probe: &HttpProbe,
         output_max: usize,
         deadline: Instant,
@@ -105,7 +105,7 @@ impl Hop {
             _ => return Err(Fault::new("the URL is neither http nor https")),
         };
         let address = format!("{host}:{}", self.uri.port_u16().unwrap_or(port));
-        let stream = open(clients, &address, tls, Alpn::Http1, deadline).await?;
+        let stream = open(network, &address, tls, Alpn::Http1, deadline).await?;
         let (mut sender, connection) = http1::Builder::new()
             .max_buf_size(HEAD_MAX)
             .handshake::<_, Full<Bytes>>(TokioIo::new(stream))

@@ -13,6 +13,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::answer::Answer;
 use super::closure::Closure;
+use super::dial::Network;
 use super::fault::Fault;
 use super::output::clip;
 use super::tls::TlsClients;
@@ -26,7 +27,7 @@ const SCRIPT_TIMEOUT: Duration = Duration::from_secs(30);
 /// The state that all checks of a process share. Build it once and clone it.
 #[derive(Debug, Clone, Default)]
 pub struct Context {
-    tls: Arc<TlsClients>,
+    network: Network,
     /// The environment variables that scripts do not get.
     hidden: &'static [&'static str],
 }
@@ -41,7 +42,16 @@ impl Context {
     /// Also trusts these certificates (DER).
     #[must_use]
     pub fn trusting(roots: impl IntoIterator<Item = Vec<u8>>) -> Context {
-        Context { tls: Arc::new(TlsClients::trusting(roots)), hidden: &[] }
+        let network = Network { tls: Arc::new(TlsClients::trusting(roots)), ..Network::default() };
+        Context { network, hidden: &[] }
+    }
+
+    /// Connects HTTP, TCP, gRPC and HTTP/2 checks without TLS to a Unix socket, whatever address they name.
+    #[cfg(unix)]
+    #[must_use]
+    pub fn unix_socket(mut self, path: &std::path::Path) -> Context {
+        self.network.socket = Some(path.into());
+        self
     }
 
     /// Removes variables from the environment of scripts, for example tokens of this process.
@@ -116,27 +126,27 @@ async fn run(
     deadline: Instant,
     limit: Duration,
 ) -> Result<Answer, Fault> {
-    let tls = &*context.tls;
+    let network = &context.network;
     let late = |what: String| move |_| Err(Fault(format!("{what}: {}", timed_out(limit))));
     match probe {
-        Probe::Http(request) => timeout_at(deadline, http::run(tls, request, max, deadline))
+        Probe::Http(request) => timeout_at(deadline, http::run(network, request, max, deadline))
             .await
             .unwrap_or_else(late(format!("HTTP {} {}", request.method, request.url))),
         Probe::Tcp { address, tls: wrapped } => {
             let what = if wrapped.is_some() { "TCP+TLS" } else { "TCP" };
-            timeout_at(deadline, tcp::run(tls, address, wrapped.as_ref(), deadline))
+            timeout_at(deadline, tcp::run(network, address, wrapped.as_ref(), deadline))
                 .await
                 .unwrap_or_else(late(format!("{what} connect {address}")))
         }
         // A UDP probe passes when the timeout is reached.
         Probe::Udp { address } => udp::run(address, deadline).await,
         Probe::Grpc { address, service, tls: wrapped } => {
-            timeout_at(deadline, grpc::run(tls, address, service, wrapped.as_ref(), deadline))
+            timeout_at(deadline, grpc::run(network, address, service, wrapped.as_ref(), deadline))
                 .await
                 .unwrap_or_else(late(format!("gRPC check {}", grpc::target(address, service))))
         }
         Probe::H2Ping { address, tls: wrapped } => {
-            timeout_at(deadline, h2ping::run(tls, address, wrapped.as_ref(), deadline))
+            timeout_at(deadline, h2ping::run(network, address, wrapped.as_ref(), deadline))
                 .await
                 .unwrap_or_else(|_| Err(h2ping::failed(&timed_out(limit))))
         }

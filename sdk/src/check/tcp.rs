@@ -6,18 +6,18 @@ use tokio::io::AsyncWriteExt;
 use tokio::time::Instant;
 
 use super::answer::Answer;
-use super::dial::open;
+use super::dial::{Network, open};
 use super::fault::Fault;
-use super::tls::{Alpn, TlsClients};
+use super::tls::Alpn;
 
 pub(crate) async fn run(
-    clients: &TlsClients,
+    network: &Network,
     address: &str,
     tls: Option<&Tls>,
     deadline: Instant,
 ) -> Result<Answer, Fault> {
     let what = if tls.is_some() { "TCP+TLS" } else { "TCP" };
-    match open(clients, address, tls, Alpn::Any, deadline).await {
+    match open(network, address, tls, Alpn::Any, deadline).await {
         Ok(mut stream) => {
             if tls.is_some() {
                 // Closes the TLS session properly, to avoid an error in the server's log.

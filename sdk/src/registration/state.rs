@@ -74,8 +74,9 @@ pub(crate) struct RegistrationState {
 struct Health {
     // As the application reports it.
     own: (CheckStatus, String),
-    // Name, status and output of each check in this process.
-    checks: Vec<(String, CheckStatus, String)>,
+    // Name, status and output of each check in this process. There is no output before the first run: the registry
+    // writes the first one at once, and delays later ones with the same status by minutes.
+    checks: Vec<(String, CheckStatus, Option<String>)>,
     draining: bool,
     // Since when the application's runtime has been stuck.
     stuck: Option<Instant>,
@@ -84,7 +85,7 @@ struct Health {
 
 impl RegistrationState {
     pub(super) fn new(service: &Service, checks: &[InProcessCheck]) -> Self {
-        let pending = |check: &InProcessCheck| (check.name().to_owned(), check.before(), "not run yet".to_owned());
+        let pending = |check: &InProcessCheck| (check.name().to_owned(), check.before(), None);
         Self {
             instance: service.instance_id().to_owned(),
             renamed: Default::default(),
@@ -114,13 +115,14 @@ impl RegistrationState {
         self.renamed.iter().any(|renamed| renamed.set(id.to_owned()).is_ok())
     }
 
-    /// Changes the health, and wakes the reconciler if the status changes with it.
+    /// Changes the health, and wakes the reconciler if the status changes or a failure gets its first output.
     fn update(&self, change: impl FnOnce(&mut Health)) {
         let changed = {
             let mut health = self.health.lock();
-            let before = health.status().0;
+            let before = health.status();
             change(&mut health);
-            health.status().0 != before
+            let after = health.status();
+            after.0 != before.0 || (after.0 != CheckStatus::Passing && before.1.is_empty() && !after.1.is_empty())
         };
         if changed {
             self.wake.notify_one();
@@ -134,7 +136,7 @@ impl RegistrationState {
     pub(super) fn set_check(&self, position: usize, status: CheckStatus, output: String) {
         self.update(|health| {
             if let Some(check) = health.checks.get_mut(position) {
-                (check.1, check.2) = (status, output);
+                (check.1, check.2) = (status, Some(output));
             }
         });
     }
@@ -214,7 +216,7 @@ impl Health {
         }
         for (name, status, text) in &self.checks {
             worst = worst.max(*status);
-            if *status != CheckStatus::Passing {
+            if let Some(text) = text.as_ref().filter(|_| *status != CheckStatus::Passing) {
                 if !output.is_empty() {
                     output.push_str("; ");
                 }

@@ -5,6 +5,7 @@
 //! SDK's description and reports the state for `/ready`. Called by `server`.
 
 use std::future::{Future, pending};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,11 +16,13 @@ use callboard_proto::CheckStatus;
 use callboard_proto::definition::{CheckDefinition, HttpProbe, Limits, Probe, Thresholds, Tls};
 use tokio::sync::watch;
 
-use crate::config::ServiceConfig;
+use crate::config::{Config, ListenAddress, ServiceConfig};
 use crate::error::Error;
 
 /// The maximum length of a check's output, in bytes.
 const OUTPUT_MAX: usize = 4_096;
+/// Of the 64 pairs of metadata that a registry takes, this many leave room for those that the sidecar and the SDK add.
+const OWN_META_MAX: usize = 59;
 
 /// The reason why the application is not ready, if any; shared with the admin port.
 #[derive(Clone)]
@@ -58,20 +61,24 @@ pub(crate) struct Registration {
 impl Registration {
     /// Starts to register the application in the background, or to continue its registration.
     pub(crate) async fn start(
-        config: Option<ServiceConfig>,
+        settings: &Config,
+        admin: SocketAddr,
         inbound: Option<InboundPorts>,
         client: Option<Client>,
         continued: Option<Continued>,
     ) -> Result<Registration, Error> {
-        let (Some(mut config), Some(client)) = (config, client) else {
+        let (Some(mut config), Some(client)) = (settings.service.clone(), client) else {
             return Ok(Registration { registered: None, service: String::new(), reason: watch::Sender::new(None) });
         };
         let service = config.name.clone();
         // Callers must not see the application as critical until its first check.
         let status = if continued.is_some() { CheckStatus::Passing } else { CheckStatus::Critical };
         config.id = config.id.or(continued.and_then(|continued| continued.instance));
+        let application = settings.inbound.as_ref().and_then(|inbound| inbound.application.clone());
+        let application = application.unwrap_or(ListenAddress::Tcp((Ipv4Addr::LOCALHOST, config.port).into()));
+        name_admin_port(&mut config, admin);
         let registered = client
-            .register(describe(&config, inbound, status))
+            .register(describe(&config, &application, inbound, status))
             .await
             .map_err(|source| Error::Register { service: service.clone(), source: source.into() })?;
         let reason = Some(format!("service {service}: not registered yet"));
@@ -144,8 +151,25 @@ fn is_refused(standing: &Standing) -> bool {
     standing.phase == Phase::Refused && standing.registrations == 0
 }
 
+/// Adds the admin port to the metadata, for Prometheus. Values of the settings win, for a port that is mapped.
+fn name_admin_port(config: &mut ServiceConfig, admin: SocketAddr) {
+    if config.meta.len() > OWN_META_MAX {
+        tracing::warn!(service = config.name, "the metadata has no room for the admin port; registering without it");
+        return;
+    }
+    config.meta.entry("callboard-admin-port".to_owned()).or_insert_with(|| admin.port().to_string());
+    if !admin.ip().is_unspecified() {
+        config.meta.entry("callboard-admin-host".to_owned()).or_insert_with(|| admin.ip().to_string());
+    }
+}
+
 /// Converts the settings to the SDK's description. Checks have this status before their first run.
-fn describe(config: &ServiceConfig, inbound: Option<InboundPorts>, status: CheckStatus) -> Service {
+fn describe(
+    config: &ServiceConfig,
+    application: &ListenAddress,
+    inbound: Option<InboundPorts>,
+    status: CheckStatus,
+) -> Service {
     let port = inbound.map_or(config.port, |ports| ports.requests);
     let mut service = Service::new(&config.name).port(port).tags(&config.tags).metas(config.meta.clone());
     if let Some(ports) = inbound {
@@ -157,27 +181,32 @@ fn describe(config: &ServiceConfig, inbound: Option<InboundPorts>, status: Check
     if let Some(address) = &config.address {
         service = service.address(address);
     }
+    let (host, context) = match application {
+        ListenAddress::Tcp(address) => (address.to_string(), Context::new()),
+        ListenAddress::Unix(path) => ("localhost".to_owned(), Context::new().unix_socket(path)),
+    };
     if let Some(path) = &config.check_http {
         let http = HttpProbe {
-            url: format!("http://127.0.0.1:{}{path}", config.port).into(),
+            url: format!("http://{host}{path}").into(),
             method: "GET".into(),
             header: Vec::new(),
             body: "".into(),
             follow_redirects: true,
             tls: Tls::default(),
         };
-        service = service.probe(in_process(config, format!("http {path}"), Probe::Http(http)).initially(status));
+        service = service
+            .probe(in_process(config, context.clone(), format!("http {path}"), Probe::Http(http)).initially(status));
     }
     if config.check_tcp {
-        let address = format!("127.0.0.1:{}", config.port).into();
-        let check = in_process(config, format!("tcp :{}", config.port), Probe::Tcp { address, tls: None });
+        let address = application.to_string().into();
+        let check = in_process(config, context, format!("tcp {application}"), Probe::Tcp { address, tls: None });
         service = service.probe(check.initially(status));
     }
     service.ttl(config.ttl).in_background()
 }
 
 /// A check that runs in this process; its result is sent with the heartbeat.
-fn in_process(config: &ServiceConfig, name: String, kind: Probe) -> InProcessCheck {
+fn in_process(config: &ServiceConfig, context: Context, name: String, kind: Probe) -> InProcessCheck {
     let definition = Arc::new(CheckDefinition {
         probe: kind,
         interval: config.check_interval,
@@ -187,7 +216,6 @@ fn in_process(config: &ServiceConfig, name: String, kind: Probe) -> InProcessChe
         output_max: OUTPUT_MAX,
         limits: Limits::default(),
     });
-    let context = Context::new();
     InProcessCheck::graded(name, config.check_interval, move || {
         let (definition, context) = (Arc::clone(&definition), context.clone());
         async move {

@@ -242,7 +242,7 @@ impl Server {
         let client = directory.client(None).map_err(Error::Client)?;
         let end = CancellationToken::new();
         let events = Events::new(client.clone(), end.clone());
-        let registration = Registration::start(config.service.clone(), inbound_ports, client, continued).await?;
+        let registration = Registration::start(&config, addresses.admin, inbound_ports, client, continued).await?;
         let settings_shown = Arc::new(RwLock::new(config.to_json()));
         let admin_task = tokio::spawn(
             Arc::new(Admin {
