@@ -4,7 +4,7 @@ use std::ffi::{OsStr, OsString};
 use std::process::ExitCode;
 
 use callboard_cli::{ExitCodes, Failure, Invocation, with_examples};
-use clap::{ArgMatches, Args as _, Command, FromArgMatches};
+use clap::{Arg, ArgMatches, Args as _, Command, FromArgMatches};
 
 use super::agent;
 use super::validate::{self, Validate};
@@ -38,7 +38,15 @@ pub(super) fn definition() -> Command {
 }
 
 fn agent_definition() -> Command {
-    AgentFlags::augment_args(Command::new("agent")).about("Run a control node")
+    AgentFlags::augment_args(Command::new("agent")).about("Run a control node").mut_args(without_service_link)
+}
+
+/// Ignores the variable of a port that Kubernetes has set for a Service of that name, such as
+/// `CALLBOARD_DNS_PORT=udp://10.0.0.1:53`.
+fn without_service_link(flag: Arg) -> Arg {
+    let name = flag.get_env().filter(|name| name.as_encoded_bytes().ends_with(b"_PORT"));
+    let value = name.and_then(|name| std::env::var(name).ok()).unwrap_or_default();
+    if matches!(value.split_once("://"), Some(("tcp" | "udp" | "sctp", _))) { flag.env(None) } else { flag }
 }
 
 /// Defines only the commands that the first argument needs. The allocator would otherwise keep the memory of all

@@ -9,7 +9,7 @@ impl Service {
     ///
     /// | Variable | Setting |
     /// | --- | --- |
-    /// | `CALLBOARD_SIDECAR_PORT` | [`Self::port`] |
+    /// | `CALLBOARD_SIDECAR_PORT` | [`Self::port`]; ignored if it is `tcp://…`, as Kubernetes sets it for a Service of that name |
     /// | `CALLBOARD_SIDECAR_ADDRESS` | [`Self::address`] |
     /// | `CALLBOARD_SIDECAR_ID` | [`Self::id`] |
     /// | `CALLBOARD_SIDECAR_TAGS` | [`Self::tags`], separated by commas |
@@ -34,6 +34,7 @@ impl Service {
         if let Some(text) = filled("PORT").filter(|_| request.port == 0) {
             match text.parse() {
                 Ok(port) => request.port = port,
+                Err(_) if matches!(text.split_once("://"), Some(("tcp" | "udp" | "sctp", _))) => {}
                 Err(_) => wrong("PORT", &text, "a number from 1 to 65535"),
             }
         }
@@ -91,6 +92,7 @@ mod tests {
         );
         assert_eq!((request.meta["zone"].as_str(), service.ttl), ("a", Some(Duration::from_secs(5))));
         assert_eq!(from(Service::new("web"), &all).request.port, 80);
+        assert_eq!(from(Service::new("web"), &[("PORT", "tcp://10.0.0.1:80")]).invalid, None);
         for (name, text) in [("PORT", "x"), ("META", "k"), ("TTL", "soon")] {
             let reason = from(Service::new("web"), &[(name, text)]).invalid.unwrap();
             assert!(reason.contains(name) && reason.contains(text) && reason.contains("accepted"), "{reason}");
