@@ -1,7 +1,7 @@
 //! The application that `callboard-sidecar run -- COMMAND` starts.
 //!
 //! The sidecar exits when the application does. In a shutdown it gets SIGTERM after the settle time, while its
-//! upstreams can still be called. SIGHUP, SIGQUIT, SIGUSR1 and SIGUSR2 are passed on to it at once.
+//! upstreams can still be called. SIGQUIT and SIGUSR1 are passed on to it at once, SIGHUP and SIGUSR2 only on request.
 
 use std::os::unix::process::ExitStatusExt;
 use std::process::{ExitCode, ExitStatus};
@@ -12,6 +12,16 @@ use rustix::process::{Pid, Signal, kill_process};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
+/// A signal that operators send to the sidecar itself. It would end an application that does not expect it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+#[value(rename_all = "UPPER")]
+pub(crate) enum OwnSignal {
+    #[value(alias = "SIGHUP")]
+    Hup,
+    #[value(alias = "SIGUSR2")]
+    Usr2,
+}
+
 /// A running application. It is killed with the runtime.
 pub(crate) struct Application {
     pid: Option<Pid>,
@@ -20,7 +30,7 @@ pub(crate) struct Application {
 
 impl Application {
     /// Starts the application.
-    pub(crate) fn start(command: &[String]) -> anyhow::Result<Application> {
+    pub(crate) fn start(command: &[String], forwarded: &[OwnSignal]) -> anyhow::Result<Application> {
         let (program, arguments) = command.split_first().context("no command for the application")?;
         let mut child = open_files::command(program)
             .args(arguments)
@@ -39,12 +49,12 @@ impl Application {
             }
         });
         let application = Application { pid, status };
-        for (kind, passed) in [
-            (SignalKind::hangup(), Signal::HUP),
-            (SignalKind::quit(), Signal::QUIT),
-            (SignalKind::user_defined1(), Signal::USR1),
-            (SignalKind::user_defined2(), Signal::USR2),
-        ] {
+        let forwarded = forwarded.iter().map(|own| match own {
+            OwnSignal::Hup => Signal::HUP,
+            OwnSignal::Usr2 => Signal::USR2,
+        });
+        for passed in forwarded.chain([Signal::QUIT, Signal::USR1]) {
+            let kind = SignalKind::from_raw(passed.as_raw());
             let mut signals = signal(kind).context("listening for signals to pass on")?;
             let (pid, status) = (application.pid, application.status.clone());
             tokio::spawn(async move {

@@ -16,7 +16,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use anyhow::Context;
-use application::Application;
+use application::{Application, OwnSignal};
 use callboard_sidecar::{Config, Error, Flags, Inherited, Lifecycle, Server};
 use clap::{CommandFactory, Parser, Subcommand};
 use sd_notify::NotifyState;
@@ -45,6 +45,9 @@ enum Command {
     Run {
         #[command(flatten)]
         flags: Box<Flags>,
+        /// Pass these signals of the sidecar on to the application too, such as HUP for one that reloads on it
+        #[arg(long, value_name = "SIGNAL", value_delimiter = ',', ignore_case = true)]
+        forward_signal: Vec<OwnSignal>,
         /// Command that starts the application, such as -- ./server --port 8080
         #[arg(last = true, required = true, value_name = "COMMAND")]
         command: Vec<String>,
@@ -84,8 +87,8 @@ fn main() -> ExitCode {
     }
     let arguments = Arguments::parse_from(with_two_dashes(std::env::args_os().collect()));
     let result = start_log().and_then(|()| match arguments.command {
-        None => start(arguments.flags, &[]),
-        Some(Command::Run { flags, command }) => start(*flags, &command),
+        None => start(arguments.flags, &[], &[]),
+        Some(Command::Run { flags, forward_signal, command }) => start(*flags, &command, &forward_signal),
         Some(Command::Check { flags }) => Config::load(*flags).map(|_| ExitCode::SUCCESS).map_err(Into::into),
         Some(Command::Schema) => print(&format!("{:#}\n", Config::schema())).map(|()| ExitCode::SUCCESS),
         Some(Command::Completion { shell }) => {
@@ -150,7 +153,7 @@ fn print(text: &str) -> anyhow::Result<()> {
 }
 
 /// Runs the sidecar, and the application if there is a command for it.
-fn start(flags: Flags, command: &[String]) -> anyhow::Result<ExitCode> {
+fn start(flags: Flags, command: &[String], forwarded: &[OwnSignal]) -> anyhow::Result<ExitCode> {
     let config = Config::load(flags.clone())?;
     callboard::check::open_files::raise();
     // This runtime carries watches, the registration and the admin port; requests have threads of their own.
@@ -160,6 +163,12 @@ fn start(flags: Flags, command: &[String]) -> anyhow::Result<ExitCode> {
         let mut interrupt = signal(SignalKind::interrupt()).context("listening for SIGINT")?;
         let reloads = reload::follow(flags)?;
         let replacements = replacements(command.is_empty())?;
+        if command.is_empty() {
+            ignore(SignalKind::user_defined1(), "SIGUSR1", "SIGHUP opens the access log again")?;
+        } else if !forwarded.contains(&OwnSignal::Usr2) {
+            let hint = "a sidecar with an application cannot be replaced; --forward-signal USR2 passes the signal on";
+            ignore(SignalKind::user_defined2(), "SIGUSR2", hint)?;
+        }
         let inherited = Inherited::from_environment().map_err(Error::Replace)?;
         let server = Server::bind_inheriting(config, None, inherited).await?;
         let mut started = serde_json::to_value(server.addresses()).context("writing the addresses")?;
@@ -167,7 +176,7 @@ fn start(flags: Flags, command: &[String]) -> anyhow::Result<ExitCode> {
         print(&format!("{started}\n"))?;
         let application = match command {
             [] => None,
-            command => Some(Arc::new(Application::start(command)?)),
+            command => Some(Arc::new(Application::start(command, forwarded)?)),
         };
         notify(&[NotifyState::Ready]);
 
@@ -203,7 +212,7 @@ fn start(flags: Flags, command: &[String]) -> anyhow::Result<ExitCode> {
 }
 
 /// The requests for a replacement by a new process: SIGUSR2. With an application there are none, because it could not
-/// change its parent; it gets the signal instead.
+/// change its parent.
 fn replacements(is_alone: bool) -> anyhow::Result<mpsc::Receiver<()>> {
     let (sender, receiver) = mpsc::channel(1);
     if is_alone {
@@ -211,6 +220,17 @@ fn replacements(is_alone: bool) -> anyhow::Result<mpsc::Receiver<()>> {
         tokio::spawn(async move { while requests.recv().await.is_some() && sender.send(()).await.is_ok() {} });
     }
     Ok(receiver)
+}
+
+/// Logs a signal that would otherwise end the process.
+fn ignore(kind: SignalKind, name: &'static str, hint: &'static str) -> anyhow::Result<()> {
+    let mut signals = signal(kind).with_context(|| format!("listening for {name}"))?;
+    tokio::spawn(async move {
+        while signals.recv().await.is_some() {
+            tracing::warn!(signal = name, hint, "signal ignored");
+        }
+    });
+    Ok(())
 }
 
 /// Resolves when the application has ended; never without one.
