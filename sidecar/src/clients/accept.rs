@@ -56,6 +56,8 @@ const STREAM_WINDOW: u32 = 256 * 1024;
 const SEND_BUFFER: usize = 128 * 1024;
 /// The maximum size of the headers of an HTTP/2 request, as RFC 9113 section 6.5.2 counts it.
 const HEADERS_MAX: u32 = 64 * 1024;
+/// The maximum number of headers of an HTTP/1 request.
+const HEADER_COUNT_MAX: usize = 1_024;
 
 /// A listener that a worker has to serve.
 pub(crate) struct OpenListener {
@@ -341,7 +343,9 @@ impl Worker {
                 let mut builder = http1::Builder::new();
                 // `ConnectionTracker` enforces the time limits, instead of a timer for each connection. hyper adds a date
                 // only where the instance has set none (RFC 9110 section 6.6.1).
-                builder.header_read_timeout(None);
+                builder.header_read_timeout(None).max_headers(HEADER_COUNT_MAX);
+                // `ClientIo` finds out whether a client that sends no more has left.
+                builder.half_close(true);
                 drive(pin!(builder.serve_connection(io, service).with_upgrades()), &state).await
             }
             ClientProtocol::Http2 => {
@@ -411,6 +415,7 @@ async fn answer(
     response.body_mut().keep(busy, is_http1);
     if is_http1 {
         response.body_mut().read_ahead().await;
+        client.state.begin_response();
     }
     Ok(response)
 }

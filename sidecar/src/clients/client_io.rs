@@ -1,7 +1,8 @@
 //! The socket of a client, with the bytes that were read to detect the protocol: HTTP/1.1, or HTTP/2 with prior
 //! knowledge.
 //!
-//! Also writes the 1xx responses that hyper cannot send (`interim`). Used by `accept`.
+//! Also writes the 1xx responses that hyper cannot send (`interim`), and notices a client that leaves (`half_close`).
+//! Used by `accept`.
 
 use std::io;
 use std::pin::Pin;
@@ -16,6 +17,7 @@ use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 
 use super::connection::ConnectionState;
+use super::half_close::HalfClosed;
 use crate::ports::socket::Socket;
 
 /// The first bytes of an HTTP/2 client with prior knowledge (RFC 9113 section 3.4).
@@ -105,6 +107,7 @@ pub(crate) struct ClientIo {
     interim: Bytes,
     /// Whether hyper has no bytes of an earlier response left to write.
     flushed: bool,
+    half_closed: Option<HalfClosed>,
 }
 
 impl ClientIo {
@@ -124,7 +127,14 @@ impl ClientIo {
             }
         };
         let socket = TokioIo::new(socket);
-        let io = ClientIo { buffered: buffered.freeze(), socket, state, interim: Bytes::new(), flushed: true };
+        let io = ClientIo {
+            buffered: buffered.freeze(),
+            socket,
+            state,
+            interim: Bytes::new(),
+            flushed: true,
+            half_closed: None,
+        };
         Ok(Some((protocol, io)))
     }
 }
@@ -148,13 +158,41 @@ impl ClientIo {
             }
         }
         while !self.interim.is_empty() {
-            let written = ready!(Pin::new(&mut self.socket).poll_write(cx, &self.interim))?;
+            let written = match self.sent_ahead(self.interim.len()) {
+                Some(sent) => sent,
+                None => ready!(Pin::new(&mut self.socket).poll_write(cx, &self.interim))?,
+            };
             if written == 0 {
                 return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
             }
             self.interim.advance(written);
         }
         Poll::Ready(Ok(()))
+    }
+
+    /// Fails when a client that waits for its response has left. hyper does not read during that time.
+    fn poll_left(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let is_responding = self.state.is_responding();
+        if self.half_closed.is_none() && self.buffered.is_empty() {
+            let mut bytes = [0; 64];
+            let mut read = ReadBuf::new(&mut bytes);
+            ready!(Pin::new(self.socket.inner_mut()).poll_read(cx, &mut read))?;
+            if read.filled().is_empty() {
+                self.half_closed = Some(HalfClosed::new(is_responding));
+            } else {
+                // The next request has begun.
+                self.buffered = Bytes::copy_from_slice(read.filled());
+                cx.waker().wake_by_ref();
+            }
+        }
+        let Some(half_closed) = &mut self.half_closed else { return Poll::Pending };
+        half_closed.poll_left(cx, Pin::new(&mut self.socket), is_responding)
+    }
+
+    /// Returns how many of the next `length` bytes the client has already, if any.
+    #[inline]
+    fn sent_ahead(&mut self, length: usize) -> Option<usize> {
+        self.half_closed.as_mut()?.skip(length)
     }
 
     /// Records whether the write to the client was blocked.
@@ -208,11 +246,6 @@ impl Read for ClientIo {
             }
             return Poll::Ready(Ok(()));
         }
-        if self.flushed
-            && let Poll::Ready(Err(error)) = self.poll_interim(cx)
-        {
-            return Poll::Ready(Err(error));
-        }
         let read = Pin::new(&mut self.socket).poll_read(cx, buf);
         if read.is_ready() {
             self.state.received();
@@ -225,7 +258,10 @@ impl Write for ClientIo {
     #[inline]
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         ready!(self.poll_interim(cx))?;
-        let written = Pin::new(&mut self.socket).poll_write(cx, buf);
+        let written = match self.sent_ahead(buf.len()) {
+            Some(sent) => Poll::Ready(Ok(sent)),
+            None => Pin::new(&mut self.socket).poll_write(cx, buf),
+        };
         self.wrote(written)
     }
 
@@ -236,7 +272,10 @@ impl Write for ClientIo {
         bufs: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         ready!(self.poll_interim(cx))?;
-        let written = Pin::new(&mut self.socket).poll_write_vectored(cx, bufs);
+        let written = match self.sent_ahead(bufs.iter().map(|buf| buf.len()).sum()) {
+            Some(sent) => Poll::Ready(Ok(sent)),
+            None => Pin::new(&mut self.socket).poll_write_vectored(cx, bufs),
+        };
         self.wrote(written)
     }
 
@@ -247,9 +286,15 @@ impl Write for ClientIo {
 
     #[inline]
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let flushed = Pin::new(&mut self.socket).poll_flush(cx);
-        self.flushed |= flushed.is_ready();
-        flushed
+        // hyper flushes whenever it is polled and has nothing left to write.
+        self.flushed = true;
+        ready!(self.poll_interim(cx))?;
+        if self.state.is_waiting()
+            && let Poll::Ready(Err(error)) = self.poll_left(cx)
+        {
+            return Poll::Ready(Err(error));
+        }
+        Pin::new(&mut self.socket).poll_flush(cx)
     }
 
     #[inline]

@@ -37,6 +37,10 @@ pub(crate) struct ConnectionState {
     activity: AtomicU32,
     /// Bytes arrived while no request was in flight: a request head has begun.
     head: AtomicBool,
+    /// The body of the latest HTTP/1 request has not been read to its end.
+    uploading: AtomicBool,
+    /// The latest HTTP/1 request has its response head.
+    responding: AtomicBool,
     /// The client does not read what it is sent.
     blocked: AtomicBool,
     /// Whether the task of the connection is woken by the next signal.
@@ -101,6 +105,30 @@ impl ConnectionState {
         }
     }
 
+    /// Records the head of an HTTP/1 request.
+    #[inline]
+    pub(crate) fn begin_request(&self, has_body: bool) {
+        self.uploading.store(has_body, Ordering::Relaxed);
+        self.responding.store(false, Ordering::Relaxed);
+    }
+
+    /// Records that the response head is about to be written.
+    #[inline]
+    pub(crate) fn begin_response(&self) {
+        self.responding.store(true, Ordering::Relaxed);
+    }
+
+    /// Returns whether the latest request has its response head.
+    pub(crate) fn is_responding(&self) -> bool {
+        self.responding.load(Ordering::Relaxed)
+    }
+
+    /// Returns whether the client has sent a whole request and not yet received the whole response.
+    #[inline]
+    pub(crate) fn is_waiting(&self) -> bool {
+        !self.is_idle() && !self.uploading.load(Ordering::Relaxed)
+    }
+
     /// Returns whether no request is in flight.
     fn is_idle(&self) -> bool {
         self.busy.load(Ordering::Relaxed) == 0
@@ -128,6 +156,13 @@ impl RequestGuard {
 }
 
 impl RequestGuard {
+    /// Records the end of the request body, after which the connection watches whether its client leaves.
+    pub(crate) fn end_upload(&self) {
+        if self.0.uploading.swap(false, Ordering::Relaxed) {
+            self.0.wake();
+        }
+    }
+
     /// Returns whether writes to the client are blocked.
     #[inline]
     pub(crate) fn is_blocked(&self) -> bool {

@@ -66,7 +66,7 @@ pub(crate) async fn forward(
     let wanted = headers::strip_request(request.headers_mut()).filter(|_| version == Version::HTTP_11);
     exchange.upgrade = wanted.as_ref().map(|_| hyper::upgrade::on(&mut *request));
     let (service, to_http2) = local.http(wanted.is_some());
-    if let Err(text) = target::normalize(&mut request, version, to_http2) {
+    if let Err(text) = target::normalize(&mut request, to_http2) {
         return exchange.refuse(Failure::BadRequest, text);
     }
     if target::ends_here(&mut request) {

@@ -14,7 +14,7 @@ pub(crate) mod http;
 mod pause;
 pub(crate) mod request_body;
 pub(crate) mod response_body;
-mod target;
+pub(crate) mod target;
 pub(crate) mod tcp;
 pub(crate) mod trace;
 pub(crate) mod tunnel;

@@ -51,6 +51,9 @@ impl RequestBody {
         let is_http1 = request.version() <= Version::HTTP_11;
         request.map(|body| {
             let ended = body.is_end_stream();
+            if let Some(state) = state.filter(|_| is_http1) {
+                state.begin_request(!ended);
+            }
             RequestBody {
                 stream: (!ended).then_some(body),
                 drop: if is_http1 && !ended { OnDrop::Read } else { OnDrop::Discard },
@@ -85,6 +88,10 @@ impl Body for RequestBody {
         let frame = Pin::new(stream).poll_frame(cx);
         if matches!(frame, Poll::Ready(None | Some(Err(_)))) {
             self.stream = None;
+        }
+        let has_ended = self.is_end_stream() || matches!(&frame, Poll::Ready(Some(Ok(frame))) if frame.is_trailers());
+        if let Some(busy) = self.busy.as_ref().filter(|_| has_ended) {
+            busy.end_upload();
         }
         frame.map_err(BodyError::from)
     }

@@ -9,18 +9,12 @@ use http_body::Body as _;
 
 use super::request_body::RequestBody;
 
-/// Converts the target, the version and the framing. `version` is the client's.
+/// Converts the target, the version and the framing.
 ///
 /// # Errors
 /// A description of the defect in the request.
-pub(super) fn normalize(
-    request: &mut Request<RequestBody>,
-    version: Version,
-    to_http2: bool,
-) -> Result<(), &'static str> {
-    if version <= Version::HTTP_11 {
-        check_host(request.headers(), version, request.uri())?;
-    }
+pub(super) fn normalize(request: &mut Request<RequestBody>, to_http2: bool) -> Result<(), &'static str> {
+    check(request)?;
     if let Some(authority) = request.uri().authority() {
         // RFC 9112 section 3.2.2: the authority of the target overrides the Host header.
         let host = HeaderValue::from_str(authority.as_str()).map_err(|_| "the request's authority is malformed")?;
@@ -36,6 +30,37 @@ pub(super) fn normalize(
     Ok(())
 }
 
+/// Checks the target and the host of a request (RFC 9112 section 3.2).
+///
+/// # Errors
+/// A description of the defect. It does not quote the target, which may contain a password.
+pub(crate) fn check(request: &Request<RequestBody>) -> Result<(), &'static str> {
+    let target = request.uri();
+    match (target.scheme_str(), target.authority()) {
+        (None, Some(_)) if request.method() != Method::CONNECT => {
+            Err("the target is neither a path nor an absolute URI")
+        }
+        (Some(scheme), _) if !matches!(scheme, "http" | "https" | "ws" | "wss") => Err("the target is not an HTTP URI"),
+        // RFC 9110 sections 4.2.1 and 4.2.4: an empty host and user information are errors.
+        (_, Some(authority)) if authority.host().is_empty() || !is_host(authority.as_str().as_bytes()) => {
+            Err("the authority of the target is not a host with an optional port")
+        }
+        _ if target.path() == "*" && request.method() != Method::OPTIONS => Err("only OPTIONS may have the target *"),
+        _ => check_host(request.headers(), request.version(), target),
+    }
+}
+
+/// Returns whether the text is a host with an optional port (RFC 3986 section 3.2), and not a list of them.
+fn is_host(text: &[u8]) -> bool {
+    let end = match text.first() {
+        Some(b'[') => text.iter().position(|byte| *byte == b']').map_or(0, |bracket| bracket + 1),
+        _ => text.iter().position(|byte| *byte == b':').unwrap_or(text.len()),
+    };
+    let (host, port) = text.split_at(end);
+    host.iter().all(|byte| byte.is_ascii_alphanumeric() || b".-_:[]~%!$&'()*+;=".contains(byte))
+        && port.split_first().is_none_or(|(colon, digits)| *colon == b':' && digits.iter().all(u8::is_ascii_digit))
+}
+
 /// Checks the Host header (RFC 9112 section 3.2).
 fn check_host(headers: &HeaderMap, version: Version, target: &Uri) -> Result<(), &'static str> {
     let mut hosts = headers.get_all(HOST).iter();
@@ -48,8 +73,7 @@ fn check_host(headers: &HeaderMap, version: Version, target: &Uri) -> Result<(),
     if hosts.next().is_some() {
         return Err("the request has more than one Host header");
     }
-    let separates = |byte: &u8| matches!(byte, b' ' | b'\t' | b',' | b'/' | b'?' | b'#' | b'@' | b'\\');
-    if host.as_bytes().iter().any(separates) {
+    if !is_host(host.as_bytes()) {
         return Err("the Host header is not a host with an optional port");
     }
     Ok(())

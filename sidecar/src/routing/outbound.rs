@@ -20,7 +20,7 @@ use crate::forward::failure::Failure;
 use crate::forward::flow::Flow;
 use crate::forward::request_body::RequestBody;
 use crate::forward::response_body::ResponseBody;
-use crate::forward::{http as forward_http, tcp, tunnel};
+use crate::forward::{http as forward_http, target, tcp, tunnel};
 use crate::ports::socket::Socket;
 use crate::telemetry::report::Report;
 use crate::upstreams::directory::{Directory, OpenError};
@@ -45,6 +45,8 @@ pub(crate) enum FindError {
     Route(#[from] RouteError),
     #[error(transparent)]
     Open(#[from] OpenError),
+    #[error("{0}")]
+    Malformed(&'static str),
 }
 
 impl FindError {
@@ -57,7 +59,7 @@ impl FindError {
 
     fn failure(&self) -> Failure {
         match self {
-            FindError::Route(RouteError::Missing { .. }) => Failure::BadRequest,
+            FindError::Route(RouteError::Missing { .. }) | FindError::Malformed(_) => Failure::BadRequest,
             FindError::Route(_) => Failure::NoRoute,
             FindError::Open(_) => Failure::TooManyServices,
         }
@@ -80,6 +82,9 @@ impl Outbound {
             && !local.upstream.is_retired()
         {
             return Ok(Arc::clone(local));
+        }
+        if !authority.is_empty() {
+            target::check(request).map_err(FindError::Malformed)?;
         }
         let route = route::route(&String::from_utf8_lossy(authority), &self.domain)?;
         let local = self.directory.local(&route, self.worker)?;

@@ -17,4 +17,5 @@ mod outcomes;
 mod process;
 mod raw;
 mod registration;
+mod request_forms;
 mod seen;

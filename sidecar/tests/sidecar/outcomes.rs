@@ -182,7 +182,7 @@ async fn a_request_that_cannot_be_parsed_is_logged_and_counted() {
     let mut observed = Observed::start(unused, Protocol::Http1, |_| {}).await;
     for (request, code) in [
         ("GET / HTTP/1.1\r\nho st: x\r\n\r\n".to_owned(), 400),
-        (format!("GET / HTTP/1.1\r\n{}\r\n", "a: b\r\n".repeat(150)), 431),
+        (format!("GET / HTTP/1.1\r\n{}\r\n", "a: b\r\n".repeat(1_025)), 431),
         (format!("GET /{} HTTP/1.1\r\n\r\n", "a".repeat(70_000)), 414),
     ] {
         assert_eq!(status(&ask(observed.port(), &request).await.0), code);
