@@ -5,16 +5,21 @@
 //! | `contract` | the same cases against the testing kit, a control node, Consul and an external server |
 //! | `application`, `examples` | applications with the SDK |
 //! | `sidecar`, `replacement` | applications with a sidecar; sidecars that are replaced under load |
+//! | `local_application`, `rate_limits` | checks, signals and rate limits of the application beside a sidecar |
+//! | `certificate_files` | TLS files that are replaced |
 //! | `failover` | both with three servers whose leader is killed |
 //! | `cold_start` | clients that start while the registry is unreachable |
 //! | `presence`, `chaos` | killed processes; faults in sequence under constant load |
 
 mod application;
+mod certificate_files;
 mod chaos;
 mod cold_start;
 mod contract;
 mod examples;
 mod failover;
+mod local_application;
 mod presence;
+mod rate_limits;
 mod replacement;
 mod sidecar;

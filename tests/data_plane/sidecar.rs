@@ -16,16 +16,16 @@ use callboard_tests::process::Process;
 use callboard_tests::{binaries, wait};
 use serde_json::{Value, json};
 
-const LIMIT: Duration = Duration::from_secs(30);
+pub(crate) const LIMIT: Duration = Duration::from_secs(30);
 
 /// A sidecar and the addresses that it prints at its start.
-struct Sidecar {
-    process: Process,
-    said: Value,
+pub(crate) struct Sidecar {
+    pub(crate) process: Process,
+    pub(crate) said: Value,
 }
 
 impl Sidecar {
-    fn start(node: &Node, arguments: &[&str]) -> Self {
+    pub(crate) fn start(node: &Node, arguments: &[&str]) -> Self {
         let mut command = Command::new(binaries::sidecar());
         command.args(["--control", &format!("http://{}", node.http.address), "--settle", "200ms"]).args(arguments);
         let process = Process::start(&mut command);
@@ -39,13 +39,13 @@ impl Sidecar {
         sidecar
     }
 
-    fn address(&self, value: &Value) -> Http {
+    pub(crate) fn address(&self, value: &Value) -> Http {
         let address: SocketAddr =
             value.as_str().and_then(|text| text.parse().ok()).unwrap_or_else(|| panic!("no address: {}", self.said));
         Http::new(address)
     }
 
-    fn upstream(&self, name: &str) -> Http {
+    pub(crate) fn upstream(&self, name: &str) -> Http {
         self.address(&self.said["upstreams"][name])
     }
 }

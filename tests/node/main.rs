@@ -18,5 +18,6 @@ mod malformed;
 mod mesh;
 mod operation;
 mod private;
+mod service_links;
 mod tls;
 mod wire;

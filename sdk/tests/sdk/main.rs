@@ -21,6 +21,7 @@ mod mesh;
 mod peers;
 mod probes;
 mod quality;
+mod rate_limits;
 mod registration;
 mod released;
 mod request_builder;
