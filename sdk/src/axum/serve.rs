@@ -15,12 +15,13 @@ use crate::call::InboundLayer;
 use crate::client::Client;
 use crate::error::{Cause, Error};
 use crate::load::{LoadReporter, ReportLoadLayer, Responder};
+use crate::rate_limit::RateLimitLayer;
 use crate::registration::{Drain, Drained, InFlight, Registered, Service};
 use crate::tower::FlightLayer;
 
 /// Describes a server. Nothing runs before it is registered and started. Besides the router it responds to the load
 /// probes of callers, on a free UDP port of the same address, and reports its load with each response: see
-/// [`crate::load`].
+/// [`crate::load`]. It enforces the [rate limits](crate::rate_limit) of its service.
 ///
 /// Handlers can extract `ConnectInfo<SocketAddr>`. Their calls inherit the deadline and the trace context of the
 /// request: see [`InboundLayer`].
@@ -167,8 +168,11 @@ impl Registering {
                 Err(error) => tracing::warn!(%error, "could not open a port for load probes; serving without them"),
             }
         }
-        let mut router =
-            router.layer(probes.flight.clone()).layer(InboundLayer::new()).layer(ReportLoadLayer::new(reporter));
+        let mut router = router
+            .layer(probes.flight.clone())
+            .layer(InboundLayer::new())
+            .layer(ReportLoadLayer::new(reporter))
+            .layer(RateLimitLayer::new(client.rate_limiter(&service)?));
         if let Some((live, ready)) = paths {
             router = probes.clone().add(router, &live, &ready);
         }
