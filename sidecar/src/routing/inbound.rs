@@ -26,13 +26,11 @@ use crate::forward::http as forward_http;
 use crate::forward::request_body::RequestBody;
 use crate::forward::response_body::ResponseBody;
 use crate::ports::socket::Socket;
+pub(crate) use crate::telemetry::record::INBOUND_PREFIX as PREFIX;
 use crate::telemetry::report::Report;
 use crate::upstreams::directory::Directory;
 use crate::upstreams::upstream::WorkerUpstream;
 use crate::workers::worker::Client;
-
-/// Distinguishes the local application from the service of its name in metrics and logs.
-pub(crate) const PREFIX: &str = "inbound:";
 
 /// One worker's part of the inbound port.
 pub(crate) struct Inbound {

@@ -10,6 +10,9 @@ use http::{Method, StatusCode};
 
 use crate::forward::trace::{Parent, Span};
 
+/// Distinguishes the local application from the service of its name in metrics, logs and spans.
+pub(crate) const INBOUND_PREFIX: &str = "inbound:";
+
 /// How a request or a raw connection ended, in the order of the counters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum CallOutcome {

@@ -3,20 +3,17 @@
 //! Requests never wait for it: when the collector cannot keep up, spans are dropped and counted. `accept` begins a
 //! span, and the access log ends it with the response.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use bytes::Bytes;
-use http::header::{CONTENT_TYPE, HOST};
-use http::{Request, StatusCode, Uri};
-use http_body_util::Full;
-use hyper::client::conn::http1;
-use hyper_util::rt::TokioIo;
+use http::Uri;
 use serde_json::{Value, json};
-use tokio::net::TcpStream;
 use tokio::sync::{mpsc, oneshot};
+use tokio_util::sync::CancellationToken;
 
-use super::record::{Ending, Record};
+use super::collector::{Lost, SEND_MAX, deliver};
+use super::record::{Ending, INBOUND_PREFIX, Record};
 use crate::forward::trace::Span;
 
 /// The maximum number of queued spans.
@@ -25,13 +22,18 @@ const WAITING_MAX: usize = 4_096;
 const BATCH_MAX: usize = 512;
 /// How long a batch is collected.
 const COLLECT: Duration = Duration::from_secs(1);
-/// How long the collector may take for a batch, and the last spans in a shutdown.
-const SEND_MAX: Duration = Duration::from_secs(5);
 
 /// Accepts the spans of all workers.
 pub(crate) struct Spans {
     sender: mpsc::Sender<Message>,
+    shared: Arc<Shared>,
+}
+
+#[derive(Default)]
+struct Shared {
     dropped: AtomicU64,
+    /// Cancelled in a shutdown, which does not wait for a collector to recover.
+    ending: CancellationToken,
 }
 
 enum Message {
@@ -46,24 +48,26 @@ impl Spans {
     pub(crate) fn start(collector: Uri, service: &str) -> Spans {
         let (sender, receiver) = mpsc::channel(WAITING_MAX);
         let resource = json!({"attributes": [{"key": "service.name", "value": {"stringValue": service}}]});
-        tokio::spawn(send_all(receiver, collector, resource));
-        Spans { sender, dropped: AtomicU64::new(0) }
+        let shared = Arc::default();
+        tokio::spawn(send_all(receiver, collector, resource, Arc::clone(&shared)));
+        Spans { sender, shared }
     }
 
     /// Ends a span. Never waits.
     pub(crate) fn end(&self, span: &Span, record: &Record, ending: &Ending<'_>) {
         if self.sender.try_send(Message::Span(describe(span, record, ending))).is_err() {
-            self.dropped.fetch_add(1, Relaxed);
+            self.shared.dropped.fetch_add(1, Relaxed);
         }
     }
 
-    /// Spans that were dropped because the collector could not keep up.
+    /// Spans that were dropped because the collector could not keep up or refused them.
     pub(crate) fn dropped(&self) -> u64 {
-        self.dropped.load(Relaxed)
+        self.shared.dropped.load(Relaxed)
     }
 
-    /// Waits until all spans were sent.
+    /// Sends the last spans, in a shutdown.
     pub(crate) async fn flush(&self) {
+        self.shared.ending.cancel();
         let (sent, told) = oneshot::channel();
         let flushing = async {
             if self.sender.send(Message::Flush(sent)).await.is_ok() {
@@ -76,7 +80,7 @@ impl Spans {
     }
 }
 
-async fn send_all(mut receiver: mpsc::Receiver<Message>, collector: Uri, resource: Value) {
+async fn send_all(mut receiver: mpsc::Receiver<Message>, collector: Uri, resource: Value, shared: Arc<Shared>) {
     let mut failing = false;
     while let Some(first) = receiver.recv().await {
         let (mut spans, mut flushed) = (Vec::new(), None);
@@ -96,41 +100,22 @@ async fn send_all(mut receiver: mpsc::Receiver<Message>, collector: Uri, resourc
             next = tokio::time::timeout_at(until, receiver.recv()).await.ok().flatten();
         }
         if !spans.is_empty() {
-            let count = spans.len();
+            let count = spans.len() as u64;
             let scope = json!({"scope": {"name": "callboard-sidecar"}, "spans": spans});
             let body = json!({"resourceSpans": [{"resource": resource, "scopeSpans": [scope]}]});
-            let sent = tokio::time::timeout(SEND_MAX, send(&collector, body.to_string())).await;
-            let error = match sent {
-                Ok(Ok(())) => None,
-                Ok(Err(error)) => Some(error.to_string()),
-                Err(_) => Some(format!("no response within {SEND_MAX:?}")),
-            };
-            if let Some(error) = error.as_ref().filter(|_| !failing) {
-                tracing::error!(%collector, error, spans = count, "could not send spans; they are lost");
+            let sent = deliver(&collector, body.to_string().into(), count, &shared.ending).await;
+            if let Err(Lost { spans, reason }) = &sent {
+                shared.dropped.fetch_add(*spans, Relaxed);
+                if !failing {
+                    tracing::error!(%collector, error = reason, spans, "could not send spans; they are lost");
+                }
             }
-            failing = error.is_some();
+            failing = sent.is_err();
         }
         if let Some(flushed) = flushed {
             // The caller may have stopped waiting.
             let _ = flushed.send(());
         }
-    }
-}
-
-async fn send(collector: &Uri, body: String) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
-    let host = collector.host().unwrap_or_default();
-    let stream = TcpStream::connect((host.trim_matches(['[', ']']), collector.port_u16().unwrap_or(80))).await?;
-    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
-    // The task ends when the sender is dropped. The request reports its errors.
-    tokio::spawn(connection);
-    let path = format!("{}/v1/traces", collector.path().trim_end_matches('/'));
-    let authority = collector.authority().map_or(host, |authority| authority.as_str());
-    let request = Request::post(path).header(HOST, authority).header(CONTENT_TYPE, "application/json");
-    let response = sender.send_request(request.body(Full::new(Bytes::from(body)))?).await?;
-    match response.status() {
-        status if status.is_success() => Ok(()),
-        StatusCode::NOT_FOUND => Err("status 404: is it the port for OTLP over HTTP, usually 4318?".into()),
-        status => Err(format!("status {status}").into()),
     }
 }
 
@@ -155,7 +140,7 @@ fn describe(span: &Span, record: &Record, ending: &Ending<'_>) -> Value {
         attributes.push(text("error.type", kind));
     }
     // OTLP span kinds: 2 is server, 3 is client.
-    let kind = if record.caller.is_some() { 2 } else { 3 };
+    let kind = if ending.service.starts_with(INBOUND_PREFIX) { 2 } else { 3 };
     json!({
         "traceId": span.trace, "spanId": span.id, "parentSpanId": span.parent, "kind": kind,
         "name": record.method(),

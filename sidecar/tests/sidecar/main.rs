@@ -19,3 +19,4 @@ mod raw;
 mod registration;
 mod request_forms;
 mod seen;
+mod traces;

@@ -1,0 +1,78 @@
+//! Traces by W3C Trace Context, and their export by OTLP.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use callboard::catalog::Catalog;
+use callboard_sidecar::Source;
+use http_body_util::BodyExt;
+use parking_lot::Mutex;
+use serde_json::Value;
+
+use crate::common::{Instance, Sidecar, ask, config, reply, until, upstream};
+
+const DROPPED: &str = "callboard_sidecar_log_dropped_total";
+
+/// A sidecar that samples every request, and its collector.
+struct Traced {
+    sidecar: Sidecar,
+    /// The spans that the collector got, each with its time of arrival.
+    spans: Arc<Mutex<Vec<(Instant, Value)>>>,
+    _servers: [Instance; 2],
+}
+
+impl Traced {
+    /// The collector responds to the first batch as given, and accepts the others.
+    async fn start(status: u16, text: &'static str) -> Traced {
+        let spans = Arc::new(Mutex::new(Vec::new()));
+        let received = Arc::clone(&spans);
+        let collector = Instance::http1(move |request| {
+            let received = Arc::clone(&received);
+            async move {
+                let batch: Value =
+                    serde_json::from_slice(&request.into_body().collect().await.ok()?.to_bytes()).ok()?;
+                let (status, text) = if received.lock().is_empty() { (status, text) } else { (200, "{}") };
+                let spans = batch["resourceSpans"][0]["scopeSpans"][0]["spans"].as_array()?;
+                received.lock().extend(spans.iter().map(|span| (Instant::now(), span.clone())));
+                http::Response::builder().status(status).header("retry-after", "1").body(reply(text).into_body()).ok()
+            }
+        })
+        .await;
+        let (instance, mut config) = (Instance::named("one").await, config(vec![upstream("web")]));
+        config.trace_sample = Some(100);
+        config.access_log.otlp = Some(format!("http://{}", collector.address).parse().unwrap());
+        let catalog = Catalog::fixed([("web", [instance.endpoint("web-1")])]);
+        Traced { sidecar: Sidecar::start(config, Source::Fixed(catalog)).await, spans, _servers: [collector, instance] }
+    }
+
+    /// Returns the request as the instance saw it.
+    async fn call(&self, headers: &str) -> String {
+        ask(self.sidecar.port("web"), &format!("GET / HTTP/1.1\r\nhost: x\r\n{headers}\r\n")).await.1
+    }
+
+    async fn end(self) -> Vec<(Instant, Value)> {
+        self.sidecar.end().await.unwrap();
+        self.spans.lock().clone()
+    }
+}
+
+#[tokio::test]
+async fn a_batch_is_sent_again_when_the_collector_asks_for_it() {
+    let traced = Traced::start(503, "").await;
+    traced.call("").await;
+    until(async || traced.spans.lock().len() == 2).await;
+    assert_eq!(traced.sidecar.metric(DROPPED).await, 0);
+    let spans = traced.end().await;
+    assert_eq!(spans[0].1, spans[1].1);
+    assert!(spans[1].0 - spans[0].0 >= Duration::from_secs(1));
+}
+
+#[tokio::test]
+async fn refused_spans_are_counted_and_not_sent_again() {
+    for (status, text) in [(400, ""), (200, r#"{"partialSuccess": {"rejectedSpans": "1"}}"#)] {
+        let traced = Traced::start(status, text).await;
+        traced.call("").await;
+        until(async || traced.sidecar.metric(DROPPED).await == 1).await;
+        assert_eq!(traced.end().await.len(), 1);
+    }
+}
