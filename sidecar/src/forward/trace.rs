@@ -1,11 +1,13 @@
-//! Starts a trace for requests that have none (W3C Trace Context, `traceparent`). Existing ones are
+//! Starts a trace for requests that have no valid one (W3C Trace Context, `traceparent`). Existing ones are
 //! passed on, with a span for this process if it exports spans.
 
+use callboard::call::TraceParent;
 use callboard::http::find_header;
 use http::header::{HeaderMap, HeaderName, HeaderValue};
 
 /// The header that names the trace of a request.
 pub(crate) static PARENT: HeaderName = HeaderName::from_static("traceparent");
+static STATE: HeaderName = HeaderName::from_static("tracestate");
 
 /// The value of [`PARENT`].
 #[derive(Debug, Clone)]
@@ -17,13 +19,21 @@ pub(crate) enum Parent {
 }
 
 impl Parent {
-    /// The trace of a request. With a `share`, a missing one is started, and marked as sampled with that probability in
-    /// percent.
-    pub(crate) fn of(headers: &HeaderMap, share: Option<u8>) -> Option<Parent> {
-        if let Some(given) = find_header(headers, &PARENT) {
+    /// The trace of a request. With a `share`, a missing or invalid one is replaced by a new one, which is marked as
+    /// sampled with that probability in percent.
+    pub(crate) fn of(headers: &mut HeaderMap, share: Option<u8>) -> Option<Parent> {
+        if let Some(given) = find_header(headers, &PARENT)
+            && TraceParent::of(headers).is_some()
+        {
             return Some(Parent::Given(given.clone()));
         }
         let (share, mut random) = (share?, fastrand::Rng::new());
+        // The state belongs to the trace that is not continued.
+        for name in [&PARENT, &STATE] {
+            if find_header(headers, name).is_some() {
+                headers.remove(name);
+            }
+        }
         let mut parent = *b"00-00000000000000000000000000000000-0000000000000000-00";
         for start in [3, 11, 19, 27, 36, 44] {
             // The first digit of an id is odd, because zero is not a valid id.
@@ -53,22 +63,21 @@ fn hex_digits(bytes: u64) -> [u8; 8] {
 /// The place of a request in its trace.
 #[derive(Debug, Clone)]
 pub(crate) struct Span {
-    pub(crate) trace: String,
-    pub(crate) parent: String,
-    pub(crate) id: String,
+    pub(crate) trace: u128,
+    /// None for the root of a trace.
+    pub(crate) parent: Option<u64>,
+    pub(crate) id: u64,
 }
 
 impl Span {
     /// Begins a span if the request belongs to a sampled trace, and makes it the parent of what follows.
     pub(crate) fn begin(of: &mut Parent, headers: &mut HeaderMap) -> Option<Span> {
-        let mut parts = str::from_utf8(of.as_bytes()).ok().filter(|text| text.is_ascii())?.split('-');
-        let (version, trace, parent, flags) = (parts.next()?, parts.next()?, parts.next()?, parts.next()?);
-        let is_sampled = u8::from_str_radix(flags, 16).is_ok_and(|flags| flags & 1 == 1);
-        if !is_sampled || trace.len() != 32 || parent.len() != 16 {
-            return None;
-        }
-        let span = Span { trace: trace.into(), parent: parent.into(), id: format!("{:016x}", fastrand::u64(1..)) };
-        let next = HeaderValue::from_str(&format!("{version}-{trace}-{}-{flags}", span.id)).ok()?;
+        let given = TraceParent::parse(of.as_bytes()).filter(|given| given.is_sampled())?;
+        let parent = matches!(of, Parent::Given(_)).then_some(given.parent_id);
+        let span = Span { trace: given.trace_id, parent, id: fastrand::u64(1..) };
+        // Flags other than "sampled" and "random" are undefined, and must be cleared.
+        let next = TraceParent { parent_id: span.id, flags: given.flags & 0b11, ..given };
+        let next = HeaderValue::try_from(next.to_string()).ok()?;
         headers.insert(&PARENT, next.clone());
         *of = Parent::Given(next);
         Some(span)
@@ -83,16 +92,16 @@ mod tests {
     fn only_a_missing_trace_is_started() {
         let mut headers = HeaderMap::new();
         let text = |parent: Option<Parent>| String::from_utf8(parent.unwrap().as_bytes().to_vec()).unwrap();
-        assert!(Parent::of(&headers, None).is_none());
-        let parent = text(Parent::of(&headers, Some(100)));
+        assert!(Parent::of(&mut headers, None).is_none());
+        let parent = text(Parent::of(&mut headers, Some(100)));
         assert!(parent.starts_with("00-") && parent.ends_with("-01"), "{parent}");
         let digits: Vec<&str> = parent.split('-').collect();
         assert_eq!(digits.iter().map(|part| part.len()).collect::<Vec<_>>(), [2, 32, 16, 2], "{parent}");
         assert!(digits.concat().bytes().all(|digit| digit.is_ascii_hexdigit()), "{parent}");
-        let other = text(Parent::of(&headers, Some(0)));
+        let other = text(Parent::of(&mut headers, Some(0)));
         assert!(other.ends_with("-00") && other[..35] != parent[..35], "{other}");
         headers.insert(&PARENT, parent.parse().unwrap());
-        assert_eq!(text(Parent::of(&headers, Some(0))), parent);
+        assert_eq!(text(Parent::of(&mut headers, Some(0))), parent);
     }
 
     #[test]
@@ -108,7 +117,7 @@ mod tests {
         let given = |flags| Parent::Given(format!("00-{trace}-{parent}-{flags}").parse().unwrap());
         assert!(Span::begin(&mut given("00"), &mut headers).is_none());
         let span = Span::begin(&mut given("01"), &mut headers).unwrap();
-        assert_eq!((span.trace.as_str(), span.parent.as_str()), (trace, parent));
-        assert_eq!(headers[&PARENT], format!("00-{trace}-{}-01", span.id).as_str());
+        assert_eq!(format!("{:032x}-{:016x}", span.trace, span.parent.unwrap()), format!("{trace}-{parent}"));
+        assert_eq!(headers[&PARENT], format!("00-{trace}-{:016x}-01", span.id).as_str());
     }
 }

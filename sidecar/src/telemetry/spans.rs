@@ -141,12 +141,16 @@ fn describe(span: &Span, record: &Record, ending: &Ending<'_>) -> Value {
     }
     // OTLP span kinds: 2 is server, 3 is client.
     let kind = if ending.service.starts_with(INBOUND_PREFIX) { 2 } else { 3 };
-    json!({
-        "traceId": span.trace, "spanId": span.id, "parentSpanId": span.parent, "kind": kind,
+    let mut described = json!({
+        "traceId": format!("{:032x}", span.trace), "spanId": format!("{:016x}", span.id), "kind": kind,
         "name": record.method(),
         "startTimeUnixNano": nanoseconds(now.checked_sub(record.begun.elapsed()).unwrap_or(now)),
         "endTimeUnixNano": nanoseconds(now),
         "attributes": attributes,
         "status": if ending.is_error() { json!({"code": 2}) } else { json!({}) },
-    })
+    });
+    if let Some(parent) = span.parent {
+        described["parentSpanId"] = format!("{parent:016x}").into();
+    }
+    described
 }

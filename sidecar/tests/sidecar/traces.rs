@@ -76,3 +76,34 @@ async fn refused_spans_are_counted_and_not_sent_again() {
         assert_eq!(traced.end().await.len(), 1);
     }
 }
+
+#[tokio::test]
+async fn a_missing_or_invalid_parent_starts_a_trace_with_a_root_span() {
+    let (trace, parent) = ("0af7651916cd43dd8448eb211c80319c", "b7ad6b7169203331");
+    let valid = format!("traceparent: 00-{trace}-{parent}-01\r\n");
+    let invalid = [
+        String::new(),
+        valid.replace("0af7", "zzzz"),
+        valid.replace("0af7", "0AF7"),
+        valid.replace(parent, &"0".repeat(16)),
+        valid.replace(" 00-", " ff-"),
+        valid.repeat(2),
+    ];
+    let (traced, mut requests) = (Traced::start(200, "{}").await, Vec::new());
+    for header in &invalid {
+        requests.push(traced.call(&format!("{header}tracestate: a=1\r\n")).await);
+    }
+    let later = traced.call(&format!("traceparent: 01-{trace}-{parent}-81-more\r\ntracestate: a=1\r\n")).await;
+    let spans = traced.end().await;
+    let span_of = |request: &str| {
+        let header =
+            |span: &Value| format!("traceparent: 00-{}-{}-01", span["traceId"], span["spanId"]).replace('"', "");
+        spans.iter().map(|(_, span)| span).find(|span| request.contains(&header(span))).expect(request)
+    };
+    for request in requests {
+        let span = span_of(&request);
+        assert!(span.get("parentSpanId").is_none() && !request.contains(&trace[4..]), "{span} {request}");
+        assert!(!request.contains("tracestate"), "{request}");
+    }
+    assert!(span_of(&later)["parentSpanId"] == parent && later.contains("tracestate: a=1"), "{later}");
+}
