@@ -49,7 +49,7 @@ async fn clients_that_fail_do_not_eject_an_instance() {
 async fn an_answer_with_too_many_headers_does_not_eject_its_instance() {
     let instance = Instance::http1(|_| async {
         let mut response = reply("x");
-        for number in 0..150 {
+        for number in 0..1_100 {
             let name = http::HeaderName::from_bytes(format!("x-{number}").as_bytes()).unwrap();
             response.headers_mut().insert(name, http::HeaderValue::from(number));
         }
