@@ -156,7 +156,11 @@ impl FallbackSource {
             return None;
         }
         self.resolved = Some(now);
-        let name = format!("{}.{}.", self.service, dns.domain.trim_matches('.'));
+        let domain = dns.domain.trim_matches('.');
+        let name = match super::prepared_query::query_of(&self.service) {
+            Some(query) => format!("{query}.query.{}.", domain.strip_prefix("service.").unwrap_or(domain)),
+            None => format!("{}.{domain}.", self.service),
+        };
         match dns.resolver.endpoints(&name).await {
             Ok(endpoints) => {
                 Some(FallbackEndpoints { endpoints, origin: Origin::Dns, index: 0, saved: Some(SystemTime::now()) })

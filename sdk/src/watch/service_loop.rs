@@ -9,9 +9,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use callboard_proto::ServiceName;
 use callboard_proto::api::meta::ReadMeta;
 use callboard_proto::api::query::{ReadOptions, SLOTS_PARAM, escape};
+use callboard_proto::{Index, ServiceName};
 use tokio::time::Instant;
 use tracing::{debug, warn};
 
@@ -20,6 +20,7 @@ use super::change_stream::{ChangeStream, Identity};
 use super::fallback::FallbackSource;
 use super::last_good_file::{LastGood, Store, Writer};
 use super::mass_removal::{MassRemovalGuard, MassRemovalSettings, Verdict};
+use super::prepared_query;
 use super::query_loop::{no_leader, query_settings, read_options};
 use super::rate_limit::TokenBucket;
 use super::removal_check::RemovalCheck;
@@ -80,6 +81,10 @@ impl ServiceLoop {
     /// Runs until it is dropped. `fallback` supplies endpoints until the registry responds.
     pub(crate) async fn run(mut self, mut fallback: FallbackSource) {
         fallback.prepare();
+        if let Some(query) = prepared_query::query_of(&self.service) {
+            let path = format!("/v1/query/{}/execute", escape(query));
+            return Box::pin(self.poll(&path, fallback)).await;
+        }
         let mut query = BlockingQuery::new(query_settings(&self.registry));
         let mut rate = TokenBucket::queries(Instant::now());
         loop {
@@ -92,7 +97,7 @@ impl ServiceLoop {
             let response = match self.shared.origin() {
                 Origin::Registry if follows => self.next_change(&query).await,
                 Origin::Registry => self.send(&query).await,
-                _ => Box::pin(self.send_with_fallback(&query, &mut fallback)).await,
+                _ => Box::pin(self.send_with_fallback(self.send(&query), &mut fallback)).await,
             };
             let old = self.shared.newest();
             let missing = match &response {
@@ -132,6 +137,46 @@ impl ServiceLoop {
                 (Step::Publish | Step::Unchanged | Step::Doubt, Err(_)) => {}
             }
         }
+    }
+
+    /// Executes a prepared query at intervals. After a failure the last result stays.
+    async fn poll(&mut self, path: &str, mut fallback: FallbackSource) {
+        let mut failures = 0_u32;
+        loop {
+            let has_responded = self.shared.origin() == Origin::Registry;
+            let response = match has_responded {
+                true => self.execute(path).await,
+                false => self.send_with_fallback(self.execute(path), &mut fallback).await,
+            };
+            let pause = prepared_query::pause();
+            match response {
+                Ok(mut rows) => {
+                    let (body, index, before) = (rows.body.take(), rows.meta.index, self.shared.newest().generation());
+                    self.accept(rows).await;
+                    // Most results repeat the previous one, and need no write to the disk.
+                    if let (Some(writer), Some(body)) = (&self.writer, body)
+                        && self.shared.newest().generation() != before
+                    {
+                        writer.write(LastGood::now(index, body));
+                    }
+                    failures = 0;
+                }
+                Err(error) => {
+                    self.failed(Some(error), failures, pause);
+                    failures = failures.saturating_add(1);
+                }
+            }
+            tokio::time::sleep(pause).await;
+        }
+    }
+
+    /// Executes a prepared query at the leader, because a result has no index that would show it to be outdated.
+    async fn execute(&self, path: &str) -> Result<Rows, Error> {
+        let response = self.registry.api().read_raw(path, &ReadOptions::default()).await?.success(&self.doing())?;
+        let malformed = |error: serde_json::Error| Error::Answer { doing: self.doing(), source: error.into() };
+        let body = prepared_query::rows_of(&response.body).map_err(malformed)?;
+        let meta = ReadMeta { index: Index(1), known_leader: true, last_contact: Duration::ZERO, consistency: None };
+        Ok(Rows { meta, endpoints: endpoints(&body).map_err(malformed)?, gone: None, body: Some(body) })
     }
 
     async fn accept(&mut self, rows: Rows) {
@@ -278,8 +323,11 @@ impl ServiceLoop {
     }
 
     /// Sends a query, and publishes endpoints of the fallback source when the response is late or an error.
-    async fn send_with_fallback(&self, query: &BlockingQuery, fallback: &mut FallbackSource) -> Result<Rows, Error> {
-        let sent = self.send(query);
+    async fn send_with_fallback(
+        &self,
+        sent: impl Future<Output = Result<Rows, Error>>,
+        fallback: &mut FallbackSource,
+    ) -> Result<Rows, Error> {
         tokio::pin!(sent);
         let failed = match tokio::time::timeout(FALLBACK_AFTER, &mut sent).await {
             Ok(Ok(rows)) => return Ok(rows),
