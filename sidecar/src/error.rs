@@ -68,6 +68,15 @@ pub enum Error {
     /// The client of the control node could not be built; nothing was started.
     #[error("creating the client for the control node")]
     Client(#[source] callboard::Error),
+    /// An upstream could not be opened; no port was opened or changed.
+    #[error("opening upstream {name}")]
+    Upstream {
+        /// The name of the upstream.
+        name: String,
+        /// The cause.
+        #[source]
+        source: callboard::Error,
+    },
     /// The control node refused the registration of the local application; it is not in the catalog.
     #[error("registering service {service}")]
     Register {
@@ -97,7 +106,7 @@ impl Error {
     /// Returns whether another start with the same settings may succeed.
     #[must_use]
     pub fn is_retryable(&self) -> bool {
-        !matches!(self, Error::Usage { .. } | Error::Client(_) | Error::Register { .. })
+        !matches!(self, Error::Usage { .. } | Error::Client(_) | Error::Upstream { .. } | Error::Register { .. })
     }
 
     /// A suggestion for the user, if there is one.

@@ -23,7 +23,7 @@ mod workers;
 
 pub use config::{
     CallConfig, Config, ControlConfig, EjectionConfig, Flags, Hash, HashBy, InboundConfig, ListenAddress, LogConfig,
-    LogFormat, LoggedRequests, OutboundConfig, Policy, Protocol, ProxyProtocol, ServiceConfig, Timeouts,
+    LogFormat, LoggedRequests, OutboundConfig, Policy, Protocol, ProxyProtocol, Selection, ServiceConfig, Timeouts,
     UpstreamConfig,
 };
 pub use error::Error;

@@ -71,8 +71,15 @@ impl PickGuard {
     /// Notes that the response begins: this is the duration of the call, however long its body lasts. For calls whose outcome
     /// is known only at their end, as with gRPC; not needed where [`Self::record`] is called with the response.
     pub fn answered(&mut self) {
+        self.answered_ago(std::time::Duration::ZERO);
+    }
+
+    /// As [`Self::answered`], for a response that began some time ago.
+    #[doc(hidden)]
+    pub fn answered_ago(&mut self, ago: std::time::Duration) {
         if let Progress::Waiting(begun) = self.progress {
             let (took, now) = self.since(begun);
+            let took = took.saturating_sub(u32::try_from(ago.as_micros()).unwrap_or(u32::MAX));
             self.stats().time_head(took, now);
             self.progress = Progress::Answered(took);
         }

@@ -108,6 +108,12 @@ impl<B: RequestBody> ResponseBody<B> {
         String::from_utf8(bytes.into()).map_err(|error| Error::Answer { doing: READING.into(), source: error.into() })
     }
 
+    /// Returns the deadline of the call, by which the body must end.
+    #[must_use]
+    pub fn deadline(&self) -> Option<Deadline> {
+        self.0.0.timer.deadline
+    }
+
     /// Returns the endpoint that responded.
     #[must_use]
     pub fn endpoint(&self) -> &Endpoint {

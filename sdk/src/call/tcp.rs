@@ -15,6 +15,7 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::attempt_log::AttemptLog;
+use super::deadline::Deadline;
 use super::destination::Destination;
 use super::plan::{CallPlan, Subject};
 use super::resolved_rules::TargetView;
@@ -102,18 +103,19 @@ impl Connector {
     /// # Errors
     /// [`CallError`] when no connection could be opened; nothing was sent then.
     pub async fn connect(&self, ask: &PickRequest<'_>) -> Result<ServiceStream, Box<CallError>> {
-        let (stream, picked) = self.connect_with(ask, None, |stream| std::future::ready(Ok(stream))).await?;
+        let (stream, picked) = self.connect_with(ask, None, |stream, _| std::future::ready(Ok(stream))).await?;
         Ok(ServiceStream { stream, picked, written: false, recorded: Recorded::Nothing })
     }
 
     /// Opens a connection for the client at `source`, and passes it to `opening`. If that fails, another endpoint is
     /// tried, so it must send nothing of the client's. The caller records the outcome with the guard.
+    /// `opening` also gets the deadline by which it must end.
     #[doc(hidden)]
     pub async fn connect_with<T, F: Future<Output = io::Result<T>>>(
         &self,
         ask: &PickRequest<'_>,
         source: Option<IpAddr>,
-        opening: impl Fn(Stream) -> F,
+        opening: impl Fn(Stream, Option<Deadline>) -> F,
     ) -> Result<(T, PickGuard), Box<CallError>> {
         let Self { destination, settings } = self;
         let limits = TimeLimits::new(settings, None);
@@ -122,10 +124,11 @@ impl Connector {
         let other = plan.other_service.map(|service| settings.pool.dialer.for_service(service));
         let (dialer, timeout, opening) =
             (other.as_ref().unwrap_or(&settings.pool.dialer), plan.connect_timeout, &opening);
+        let deadline = plan.limits.deadline;
         let dial = |member: Arc<Member>| async move {
             let stream = open(dialer, member.endpoint().authority(), member.endpoint().socket(), timeout).await;
             let stream = stream.map_err(|error| (Outcome::ConnectFailed, error.into()))?;
-            opening(stream).await.map_err(|error| (Outcome::Failed, error.into()))
+            opening(stream, deadline).await.map_err(|error| (Outcome::Failed, error.into()))
         };
         let mut log = AttemptLog::new(&plan)?.for_connection();
         let first = log.pick();

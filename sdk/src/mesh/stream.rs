@@ -23,6 +23,12 @@ impl MeshStream {
     pub fn caller(&self) -> &str {
         &self.caller
     }
+
+    /// Returns the TCP connection, for its addresses and socket options.
+    #[must_use]
+    pub fn tcp(&self) -> &TcpStream {
+        self.stream.get_ref().0
+    }
 }
 
 impl AsyncRead for MeshStream {

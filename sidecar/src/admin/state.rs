@@ -7,6 +7,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use crate::telemetry::metrics::InstanceView;
+use crate::upstreams::targets::TargetState;
 use crate::upstreams::upstream::Upstream;
 
 /// One upstream.
@@ -16,17 +17,20 @@ pub(crate) struct UpstreamState {
     policy: &'static str,
     /// The registry's index of the instances.
     index: u64,
+    /// Where the rules lead.
+    targets: Vec<TargetState>,
     instances: Vec<InstanceView>,
 }
 
 /// Describes one upstream.
 pub(crate) fn describe(upstream: &Upstream) -> UpstreamState {
-    let snapshot = upstream.balancer.snapshot();
+    let targets = upstream.targets();
     UpstreamState {
         service: upstream.label.clone(),
-        policy: upstream.balancer.policy().name(),
-        index: snapshot.index(),
-        instances: upstream.instances(),
+        policy: upstream.connector.balancer().policy().name(),
+        index: targets.index(),
+        targets: targets.states(),
+        instances: targets.instances(),
     }
 }
 
@@ -75,6 +79,11 @@ pub(crate) fn page(
             upstream.policy,
             upstream.index
         );
+        for TargetState { service, subset, policy, active } in &upstream.targets {
+            let subset = subset.as_deref().map(|name| format!(", subset {}", escaped(name))).unwrap_or_default();
+            let state = if *active { "gets calls" } else { "gets no calls" };
+            let _ = write!(page, "<br>target {}{subset}, policy {policy}: {state}", escaped(service));
+        }
         page.push_str("<table><tr><th>instance<th>address<th>state<th>in flight<th>requests<th>failures<th>latency");
         for instance in &upstream.instances {
             let state = match instance.ejected {

@@ -31,6 +31,7 @@ use super::client_io::{ClientIo, ClientProtocol, ClientStream};
 use super::connection::{ConnectionKind, ConnectionState, RequestGuard, SWEEP, ShutdownSignal};
 use super::proxy_protocol;
 use crate::forward::answer::AnswerForm;
+use crate::forward::link::Link;
 use crate::forward::request_body::RequestBody;
 use crate::forward::response_body::ResponseBody;
 use crate::forward::{http as forward_http, tcp};
@@ -180,6 +181,7 @@ impl Worker {
             interval.tick().await;
             let tick = self.ticks.fetch_add(1, Relaxed) + 1;
             self.connections.sweep();
+            self.tunnels.sweep();
             if tick.is_multiple_of(STALE_SWEEPS) {
                 targets.lock().retain(|(target, closed)| {
                     let Some(target) = target.upgrade().filter(|_| !closed.is_cancelled()) else { return false };
@@ -276,7 +278,8 @@ impl Worker {
         if let ListenerTarget::Upstream(local) = &*target {
             let local = Arc::clone(&local.read());
             if local.upstream.is_tcp() {
-                Box::pin(self.serve_raw(tcp::Client { socket, ahead: Bytes::new(), ends, address }, local)).await;
+                let link = Link::accepted(ClientStream::Plain(socket), Bytes::new());
+                Box::pin(tcp::serve(tcp::Client { link, ends, address }, local, &self)).await;
                 return Ok(());
             }
         }
@@ -307,14 +310,23 @@ impl Worker {
             })
             .await?
         };
-        let Some((protocol, io)) = detected else { return Ok(()) };
+        let Some((protocol, io)) = detected else {
+            // This may be an unused connection in the pool of a database client.
+            if let Some(local) = target.raw().filter(|_| state.signal() != ShutdownSignal::Run) {
+                tracing::warn!(
+                    service = local.upstream.label,
+                    reason = "the client sent nothing",
+                    "closed a connection"
+                );
+            }
+            return Ok(());
+        };
         if protocol == ClientProtocol::Other
             && let Some(local) = target.raw()
         {
             let (stream, ahead) = io.into_stream(Bytes::new());
-            if let ClientStream::Plain(socket) = stream {
-                Box::pin(self.serve_raw(tcp::Client { socket, ahead, ends, address }, local)).await;
-            }
+            Box::pin(tcp::serve(tcp::Client { link: Link::accepted(stream, ahead), ends, address }, local, &self))
+                .await;
             return Ok(());
         }
         // An HTTP/2 connection exchanges frames without any request, so only its idle time counts.
@@ -368,15 +380,6 @@ impl Worker {
     }
 }
 
-impl Worker {
-    /// Serves a connection that is not HTTP.
-    async fn serve_raw(&self, client: tcp::Client, local: Arc<WorkerUpstream>) {
-        let state = self.connections.add(ConnectionKind::Other);
-        local.wait_until_discovered().await;
-        tcp::serve(client, local, state, &self.log).await;
-    }
-}
-
 /// Counts a connection as open until it is dropped.
 struct Counted(Arc<Worker>, #[expect(dead_code, reason = "held for its drop")] tokio::sync::OwnedSemaphorePermit);
 
@@ -401,7 +404,7 @@ async fn answer(
     let mut response = match (&*target, service) {
         (_, Err(error)) => error.answer(&client, AnswerForm::of(request.headers())),
         (ListenerTarget::Upstream(_), Ok(local)) => {
-            local.wait_until_discovered().await;
+            local.wait_for_protocol().await;
             forward_http::forward(&local, &client, request, &report).await
         }
         (ListenerTarget::Outbound(_), Ok(local)) => outbound::call(&local, &client, request, &report).await,

@@ -134,7 +134,13 @@ impl ConnectionState {
         self.busy.load(Ordering::Relaxed) == 0
     }
 
-    fn send(&self, signal: ShutdownSignal) {
+    /// Returns a number that changes with every activity.
+    pub(crate) fn activity(&self) -> u32 {
+        self.activity.load(Ordering::Relaxed)
+    }
+
+    /// Signals the connection.
+    pub(crate) fn send(&self, signal: ShutdownSignal) {
         self.signal.fetch_max(signal as u8, Ordering::Relaxed);
         self.wake();
     }
@@ -185,6 +191,8 @@ pub(crate) enum ConnectionKind {
     Http1,
     /// Any other protocol: only the idle time is limited.
     Other,
+    /// A TCP connection or tunnel, whose time limits are those of its upstream.
+    Tunnel,
 }
 
 /// The connections of one worker.
@@ -249,7 +257,7 @@ impl ConnectionTracker {
             let active = std::mem::replace(&mut row.activity, activity) != activity;
             // A request in flight has its own time limits, except while its client reads nothing.
             let busy = !row.state.is_idle();
-            if active || (busy && !row.state.blocked.load(Ordering::Relaxed)) {
+            if active || row.kind == ConnectionKind::Tunnel || (busy && !row.state.blocked.load(Ordering::Relaxed)) {
                 (row.quiet, row.head) = (0, 0);
                 return true;
             }

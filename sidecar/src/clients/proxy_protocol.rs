@@ -7,6 +7,7 @@ use std::time::Duration;
 use ppp::v2::{Builder, Command, Protocol, Version};
 use ppp::{HeaderResult, v1, v2};
 use tokio::io::AsyncReadExt;
+use tokio::net::TcpStream;
 
 use crate::config::ProxyProtocol;
 use crate::ports::socket::Socket;
@@ -27,8 +28,7 @@ pub(crate) struct Ends {
 
 impl Ends {
     /// Returns the ends of a connection to this process; none for a Unix socket.
-    pub(crate) fn of(socket: &Socket) -> Option<Ends> {
-        let Socket::Tcp(socket) = socket else { return None };
+    pub(crate) fn of(socket: &TcpStream) -> Option<Ends> {
         Some(Ends { source: socket.peer_addr().ok()?, destination: socket.local_addr().ok()? })
     }
 }

@@ -17,6 +17,11 @@ pub enum ListenAddress {
 }
 
 impl ListenAddress {
+    /// Returns whether the kernel chooses the port.
+    pub(crate) fn is_any_port(&self) -> bool {
+        self.tcp().is_some_and(|address| address.port() == 0)
+    }
+
     /// Returns the address of a TCP port.
     #[must_use]
     pub fn tcp(&self) -> Option<SocketAddr> {

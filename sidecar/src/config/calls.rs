@@ -47,6 +47,12 @@ pub struct CallConfig {
     pub load_max: Option<u32>,
     /// How long a new instance takes to get its full share.
     pub slow_start: Option<Duration>,
+    /// The idle time of TCP connections and tunnels; zero is no limit, and `None` selects the value of `timeouts`.
+    pub idle_timeout: Option<Duration>,
+    /// The idle time before TCP keepalive probes; zero sends none, and `None` selects the value of `timeouts`.
+    pub keepalive: Option<Duration>,
+    /// How long connections outlast the removal of their instance; `None` selects the value of `timeouts`.
+    pub removed_grace: Option<Duration>,
     /// With raw TCP: the header with the client's address that begins each connection to an instance.
     pub send_proxy_protocol: Option<ProxyProtocol>,
 }
@@ -72,6 +78,9 @@ impl Default for CallConfig {
             subset: None,
             load_max: None,
             slow_start: None,
+            idle_timeout: None,
+            keepalive: None,
+            removed_grace: None,
             send_proxy_protocol: None,
         }
     }
@@ -131,6 +140,17 @@ pub(crate) struct CallsLayer {
     /// How long a new instance takes to get its full share. Default: at once.
     #[schemars(with = "Option<String>")]
     slow_start: Option<Time>,
+    /// Time without a byte after which a TCP connection or tunnel is closed; `0s` is no limit. Unused HTTP connections to
+    /// instances are closed after this time or 20 s, whichever is shorter. Default: `timeouts.tunnel_idle`.
+    #[schemars(with = "Option<String>")]
+    idle_timeout: Option<Time>,
+    /// Time without a byte after which a TCP connection or tunnel gets keepalive probes. Default: `timeouts.keepalive`.
+    #[schemars(with = "Option<String>")]
+    keepalive: Option<Time>,
+    /// Time after which TCP connections and tunnels to an instance that left the upstream are closed. Default:
+    /// `timeouts.removed_grace`.
+    #[schemars(with = "Option<String>")]
+    removed_grace: Option<Time>,
     /// With `protocol = "tcp"`: begins each connection to an instance with the client's address, as a header of the PROXY
     /// protocol, `v1` or `v2`. Default: no header.
     send_proxy_protocol: Option<ProxyProtocol>,
@@ -158,6 +178,9 @@ impl CallsLayer {
             subset: self.subset.or(lower.subset),
             load_max: self.load_max.or(lower.load_max),
             slow_start: self.slow_start.or(lower.slow_start),
+            idle_timeout: self.idle_timeout.or(lower.idle_timeout),
+            keepalive: self.keepalive.or(lower.keepalive),
+            removed_grace: self.removed_grace.or(lower.removed_grace),
             send_proxy_protocol: self.send_proxy_protocol.or(lower.send_proxy_protocol),
         }
     }
@@ -222,6 +245,9 @@ impl CallsLayer {
             subset: self.subset,
             load_max: self.load_max,
             slow_start: time(self.slow_start),
+            idle_timeout: time(self.idle_timeout),
+            keepalive: time(self.keepalive),
+            removed_grace: time(self.removed_grace),
             send_proxy_protocol: self.send_proxy_protocol,
         })
     }

@@ -44,7 +44,7 @@ pub struct Flags {
 
     /// Port the local application listens on
     #[arg(long, value_name = "PORT", env = "CALLBOARD_SIDECAR_PORT", help_heading = "Local application")]
-    port: Option<u16>,
+    port: Option<ApplicationPort>,
 
     /// Instance id
     #[arg(long, value_name = "ID", env = "CALLBOARD_SIDECAR_ID", help_heading = "Local application")]
@@ -101,7 +101,8 @@ pub struct Flags {
     /// Local port for a service, repeatable:
     /// NAME=ADDRESS:PORT[,protocol=http|http1|http2|grpc|tcp][,policy=POLICY][,start-empty] where POLICY is
     /// round-robin, weighted, random, least-request, peak-ewma, prequal, or hash, ring-hash or maglev with
-    /// :header=NAME|:path|:source
+    /// :header=NAME|:path|:source. Further settings: tag=TAG, filter=EXPRESSION, query=PREPARED_QUERY, name=NAME,
+    /// idle-timeout=TIME, keepalive=TIME, removed-grace=TIME
     #[arg(long = "upstream", value_name = "UPSTREAM", env = "CALLBOARD_SIDECAR_UPSTREAMS", value_delimiter = ';')]
     upstreams: Vec<UpstreamConfig>,
 
@@ -137,7 +138,7 @@ pub struct Flags {
     #[arg(long, value_name = "TIME", env = "CALLBOARD_SIDECAR_TRY_TIMEOUT", help_heading = "Timeouts")]
     try_timeout: Option<Time>,
 
-    /// Time after which an idle client connection is closed [default: 10m]
+    /// Time after which an idle client connection is closed [default: 10m for HTTP, no limit for TCP]
     #[arg(long, value_name = "TIME", env = "CALLBOARD_SIDECAR_IDLE_TIMEOUT", help_heading = "Timeouts")]
     idle_timeout: Option<Time>,
 
@@ -148,6 +149,26 @@ pub struct Flags {
     /// During shutdown: maximum wait for requests in flight [default: 30s]
     #[arg(long, value_name = "TIME", env = "CALLBOARD_SIDECAR_DRAIN", help_heading = "Timeouts")]
     drain: Option<Time>,
+
+    /// After SIGUSR2: time for which the old process serves its connections before it drains [default: 15m]
+    #[arg(long, value_name = "TIME", env = "CALLBOARD_SIDECAR_HANDOVER", help_heading = "Timeouts")]
+    handover: Option<Time>,
+}
+
+/// The value of `--port`. Kubernetes sets its variable to `tcp://ADDRESS:PORT` in every pod beside a Service named
+/// `callboard-sidecar`. That is not the application's port, and counts as not set.
+#[derive(Debug, Clone, Copy)]
+struct ApplicationPort(Option<u16>);
+
+impl std::str::FromStr for ApplicationPort {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<ApplicationPort, String> {
+        if matches!(text.split_once("://"), Some(("tcp" | "udp" | "sctp", _))) {
+            return Ok(ApplicationPort(None));
+        }
+        text.parse().map(|port| ApplicationPort(Some(port))).map_err(|_| "expected a number up to 65535".to_owned())
+    }
 }
 
 impl Flags {
@@ -168,7 +189,7 @@ impl Flags {
             cache_dir: self.cache_dir,
             service: ServiceLayer {
                 name: self.service,
-                port: self.port,
+                port: self.port.and_then(|ApplicationPort(port)| port),
                 id: self.id,
                 address: self.address,
                 tags: self.tags,
@@ -201,6 +222,11 @@ impl Flags {
                 per_try: self.try_timeout,
                 idle: self.idle_timeout,
                 stream_idle: None,
+                grpc_idle: None,
+                tunnel_idle: None,
+                keepalive: None,
+                removed_grace: None,
+                handover: self.handover,
                 discover: None,
                 settle: self.settle,
                 drain: self.drain,

@@ -1,7 +1,6 @@
 //! One layer of settings, with every value optional: from a file, the flags or the environment.
 //!
-//! Layers are merged with [`Layer::or`] and become a [`Config`] with [`Layer::finish`], the only place for defaults and
-//! for checks across settings.
+//! Layers are merged with [`Layer::or`] and become a [`Config`] with [`Layer::finish`], the only place for defaults.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -15,7 +14,9 @@ use serde::{Deserialize, Deserializer};
 
 use super::address::ListenAddress;
 use super::calls::{CallConfig, CallsLayer, EjectionLayer};
+use super::check::check;
 use super::log::LogLayer;
+use super::selection::Selection;
 use super::settings::{Config, ControlConfig, InboundConfig, OutboundConfig, ServiceConfig, Timeouts};
 use super::upstream::{Policy, Protocol, UpstreamConfig};
 use super::value::{Listen, Parsed, ProxyProtocol, Time};
@@ -190,8 +191,16 @@ pub(crate) enum UpstreamLayer {
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct UpstreamLong {
-    /// Name of the service.
-    service: String,
+    /// Name of the service. With `query` it may be left out, unless `mesh` needs it to verify the instances.
+    service: Option<String>,
+    /// Name in logs and metrics, which must be unique. Default: `SERVICE`, or `TAG.SERVICE` with a tag.
+    name: Option<String>,
+    /// Tag that an instance must have. Default: any.
+    tag: Option<String>,
+    /// Filter expression that an instance must match, such as `Service.Meta.version == "2"`. Default: none.
+    filter: Option<String>,
+    /// Name or id of a prepared query that supplies the instances. Default: none.
+    query: Option<String>,
     /// Local address for the application: `ADDRESS:PORT`, a port alone, or `unix:/PATH`.
     #[schemars(with = "String")]
     listen: Listen,
@@ -252,13 +261,32 @@ pub(crate) struct TimeoutsLayer {
     /// Time for one attempt, after which a repeatable request is also sent to another instance. Default: no limit.
     #[schemars(with = "Option<String>")]
     pub(crate) per_try: Option<Time>,
-    /// Time after which an idle client connection or tunnel is closed. Default: `10m`.
+    /// Time after which an idle HTTP client connection is closed, or an idle tunnel that one side has closed.
+    /// Default: `10m`.
     #[schemars(with = "Option<String>")]
     pub(crate) idle: Option<Time>,
     /// Time that a body may stand still: a response that the instance stops sending, or the client stops reading.
     /// Default: the value of `idle`.
     #[schemars(with = "Option<String>")]
     pub(crate) stream_idle: Option<Time>,
+    /// Time that a gRPC response may stand still; `0s` is no limit. Default: `stream_idle` or `idle` if one is set,
+    /// otherwise no limit.
+    #[schemars(with = "Option<String>")]
+    pub(crate) grpc_idle: Option<Time>,
+    /// Time without a byte after which a TCP connection or tunnel is closed; `0s` is no limit. Default: `idle` if that is
+    /// set, otherwise no limit.
+    #[schemars(with = "Option<String>")]
+    pub(crate) tunnel_idle: Option<Time>,
+    /// Time without a byte after which both sides of a TCP connection or tunnel get keepalive probes: `1s` to `9h`, or `0s`
+    /// for none. Default: `1m`.
+    #[schemars(with = "Option<String>")]
+    pub(crate) keepalive: Option<Time>,
+    /// Time after which TCP connections and tunnels to an instance that left their upstream are closed. Default: `30s`.
+    #[schemars(with = "Option<String>")]
+    pub(crate) removed_grace: Option<Time>,
+    /// After SIGUSR2: time for which the old process serves its connections. It ends at most `drain` later. Default: `15m`.
+    #[schemars(with = "Option<String>")]
+    pub(crate) handover: Option<Time>,
     /// Time that the first request to a service waits for its instances. Default: `3s`.
     #[schemars(with = "Option<String>")]
     pub(crate) discover: Option<Time>,
@@ -372,62 +400,6 @@ impl Layer {
     }
 }
 
-fn check(config: &Config) -> Result<(), Error> {
-    if config.threads == 0 || config.threads > 256 {
-        return Err(Error::usage(format!("threads must be between 1 and 256, not {}", config.threads)));
-    }
-    if config.trace_sample.is_some_and(|share| share > 100) {
-        return Err(Error::usage("trace_sample must be a percentage: at most 100"));
-    }
-    if config.connections_max == 0 {
-        return Err(Error::usage("connections_max must be at least 1"));
-    }
-    if config.service.is_none() && config.upstreams.is_empty() && config.outbound.is_none() {
-        return Err(Error::Usage {
-            message: "nothing to do: set a service, an upstream or an outbound port".to_owned(),
-            hint: Some("try --service web --port 8080, --upstream payments=127.0.0.1:9101 or --outbound 9100".into()),
-        });
-    }
-    if config.uses_mesh() && config.service.is_none() {
-        return Err(Error::usage("mesh needs an identity: set service.name and service.port"));
-    }
-    let is_raw = |upstream: &UpstreamConfig| upstream.calls.mesh && upstream.protocol == Protocol::Tcp;
-    if let Some(upstream) = config.upstreams.iter().find(|upstream| is_raw(upstream)) {
-        let name = &upstream.service;
-        return Err(Error::usage(format!("upstream {name}: mesh is available for HTTP, not for protocol tcp")));
-    }
-    if config.inbound.as_ref().is_some_and(|inbound| inbound.mesh && inbound.protocol == Protocol::Tcp) {
-        return Err(Error::usage("inbound: mesh is available for HTTP, not for protocol tcp"));
-    }
-    let sends_header =
-        |protocol: Protocol, header: Option<ProxyProtocol>| header.is_some() && protocol != Protocol::Tcp;
-    let upstream = config.upstreams.iter().find(|it| sends_header(it.protocol, it.calls.send_proxy_protocol));
-    let inbound = config.inbound.as_ref().filter(|it| sends_header(it.protocol, it.send_proxy_protocol));
-    if let Some(place) = upstream.map(|it| it.service.as_str()).or(inbound.map(|_| "inbound")) {
-        return Err(Error::usage(format!("{place}: send_proxy_protocol needs protocol = \"tcp\"")));
-    }
-    let timeouts = &config.timeouts;
-    for (name, value) in [
-        ("connect", timeouts.connect),
-        ("request_header", timeouts.request_header),
-        ("response_header", timeouts.response_header),
-        ("per_try", timeouts.per_try.unwrap_or(timeouts.response_header)),
-        ("idle", timeouts.idle),
-        ("stream_idle", timeouts.stream_idle),
-        ("discover", timeouts.discover),
-    ] {
-        if value.is_zero() {
-            return Err(Error::usage(format!("timeouts.{name} must be greater than zero")));
-        }
-    }
-    for (index, upstream) in config.upstreams.iter().enumerate() {
-        if config.upstreams[..index].iter().any(|other| other.service == upstream.service) {
-            return Err(Error::usage(format!("upstream {:?} is given twice", upstream.service)));
-        }
-    }
-    Ok(())
-}
-
 impl ServiceLayer {
     fn or(self, lower: ServiceLayer) -> ServiceLayer {
         ServiceLayer {
@@ -495,15 +467,36 @@ impl UpstreamLayer {
     /// `general` are the settings for all calls, `calls` the same with defaults.
     fn finish(self, general: &CallsLayer, calls: &CallConfig) -> Result<UpstreamConfig, Error> {
         Ok(match self {
-            UpstreamLayer::Short(Parsed(upstream)) => UpstreamConfig { calls: calls.clone(), ..upstream },
-            UpstreamLayer::Long(long) => UpstreamConfig {
-                calls: long.calls.or(general.clone()).finish(&format!("upstreams ({}): calls", long.service))?,
-                service: long.service,
-                listen: long.listen.0,
-                protocol: long.protocol.map(|Parsed(protocol)| protocol).unwrap_or_default(),
-                policy: long.policy.map(|Parsed(policy)| policy).unwrap_or_default(),
-                start_empty: long.start_empty,
-            },
+            UpstreamLayer::Short(Parsed(upstream)) => {
+                let calls = CallConfig {
+                    idle_timeout: upstream.calls.idle_timeout.or(calls.idle_timeout),
+                    keepalive: upstream.calls.keepalive.or(calls.keepalive),
+                    removed_grace: upstream.calls.removed_grace.or(calls.removed_grace),
+                    ..calls.clone()
+                };
+                UpstreamConfig { calls, ..upstream }
+            }
+            UpstreamLayer::Long(long) => {
+                let Some(service) = long.service.clone().or_else(|| long.query.clone()) else {
+                    return Err(Error::usage(format!("the upstream at {} needs a service or a query", long.listen.0)));
+                };
+                let calls = long.calls.or(general.clone()).finish(&format!("upstreams ({service}): calls"))?;
+                if calls.mesh && long.service.is_none() {
+                    return Err(Error::usage(format!(
+                        "upstream {service}: mesh needs the service that the query returns"
+                    )));
+                }
+                UpstreamConfig {
+                    calls,
+                    service,
+                    name: long.name,
+                    selection: Selection { tag: long.tag, filter: long.filter, query: long.query },
+                    listen: long.listen.0,
+                    protocol: long.protocol.map(|Parsed(protocol)| protocol).unwrap_or_default(),
+                    policy: long.policy.map(|Parsed(policy)| policy).unwrap_or_default(),
+                    start_empty: long.start_empty,
+                }
+            }
         })
     }
 }
@@ -517,6 +510,11 @@ impl TimeoutsLayer {
             per_try: self.per_try.or(lower.per_try),
             idle: self.idle.or(lower.idle),
             stream_idle: self.stream_idle.or(lower.stream_idle),
+            grpc_idle: self.grpc_idle.or(lower.grpc_idle),
+            tunnel_idle: self.tunnel_idle.or(lower.tunnel_idle),
+            keepalive: self.keepalive.or(lower.keepalive),
+            removed_grace: self.removed_grace.or(lower.removed_grace),
+            handover: self.handover.or(lower.handover),
             discover: self.discover.or(lower.discover),
             settle: self.settle.or(lower.settle),
             drain: self.drain.or(lower.drain),
@@ -533,6 +531,11 @@ impl TimeoutsLayer {
             per_try: self.per_try.map(|Time(duration)| duration).or(defaults.per_try),
             idle: or(self.idle, defaults.idle),
             stream_idle: or(self.stream_idle.or(self.idle), defaults.stream_idle),
+            grpc_idle: or(self.grpc_idle.or(self.stream_idle).or(self.idle), defaults.grpc_idle),
+            tunnel_idle: or(self.tunnel_idle.or(self.idle), defaults.tunnel_idle),
+            keepalive: or(self.keepalive, defaults.keepalive),
+            removed_grace: or(self.removed_grace, defaults.removed_grace),
+            handover: or(self.handover, defaults.handover),
             discover: or(self.discover, defaults.discover),
             settle: or(self.settle, defaults.settle),
             drain: or(self.drain, defaults.drain),

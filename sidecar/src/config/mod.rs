@@ -6,11 +6,13 @@
 
 mod address;
 mod calls;
+mod check;
 mod file;
 mod flags;
 mod layer;
 mod load;
 mod log;
+mod selection;
 mod settings;
 mod shown;
 mod upstream;
@@ -18,8 +20,10 @@ mod value;
 
 pub use address::ListenAddress;
 pub use calls::{CallConfig, EjectionConfig};
+pub(crate) use check::check;
 pub use flags::Flags;
 pub use log::{LogConfig, LogFormat, LoggedRequests};
+pub use selection::Selection;
 pub use settings::{Config, ControlConfig, InboundConfig, OutboundConfig, ServiceConfig, Timeouts};
 pub use upstream::{Hash, HashBy, Policy, Protocol, UpstreamConfig};
 pub use value::ProxyProtocol;

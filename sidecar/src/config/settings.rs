@@ -86,6 +86,7 @@ impl Config {
             ("threads", self.threads != new.threads),
             ("connections_max", self.connections_max != new.connections_max),
             ("timeouts (request_header, idle, discover)", timeouts(self) != timeouts(new)),
+            ("timeouts (at the inbound port)", self.inbound.is_some() && self.timeouts != new.timeouts),
         ];
         changed.into_iter().filter(|(_, changed)| *changed).map(|(key, _)| key).collect()
     }
@@ -191,10 +192,20 @@ pub struct Timeouts {
     pub response_header: Duration,
     /// One attempt. Afterwards a repeatable request is also sent to another instance. `None`: no separate limit.
     pub per_try: Option<Duration>,
-    /// The idle time of client connections and tunnels.
+    /// The idle time of HTTP client connections, and of tunnels that one side has closed.
     pub idle: Duration,
     /// How long a body may stand still: a response that the instance stops sending, or the client stops reading.
     pub stream_idle: Duration,
+    /// How long a gRPC response may stand still; zero is no limit.
+    pub grpc_idle: Duration,
+    /// The idle time of TCP connections and tunnels; zero is no limit.
+    pub tunnel_idle: Duration,
+    /// The idle time of TCP connections and tunnels before keepalive probes; zero sends none.
+    pub keepalive: Duration,
+    /// How long TCP connections and tunnels stay open after their instance has left the upstream.
+    pub removed_grace: Duration,
+    /// How long a process that was replaced serves its connections before it drains.
+    pub handover: Duration,
     /// The maximum wait for the first catalog data of a service that was just opened on the outbound port.
     pub discover: Duration,
     /// During a drain: the time between reporting critical and closing the listeners.
@@ -212,6 +223,11 @@ impl Default for Timeouts {
             per_try: None,
             idle: Duration::from_secs(600),
             stream_idle: Duration::from_secs(600),
+            grpc_idle: Duration::ZERO,
+            tunnel_idle: Duration::ZERO,
+            keepalive: Duration::from_secs(60),
+            removed_grace: Duration::from_secs(30),
+            handover: Duration::from_secs(900),
             discover: Duration::from_secs(3),
             settle: Duration::from_secs(2),
             drain: Duration::from_secs(30),

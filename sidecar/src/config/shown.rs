@@ -93,6 +93,10 @@ fn inbound(inbound: &InboundConfig) -> Value {
 fn upstream(upstream: &UpstreamConfig) -> Value {
     object([
         ("service", upstream.service.as_str().into()),
+        ("name", upstream.name.as_deref().into()),
+        ("tag", upstream.selection.tag.as_deref().into()),
+        ("filter", upstream.selection.filter.as_deref().into()),
+        ("query", upstream.selection.query.as_deref().into()),
         ("listen", json!(upstream.listen)),
         ("protocol", protocol(upstream.protocol)),
         ("policy", policy(&upstream.policy)),
@@ -151,6 +155,9 @@ fn calls(calls: &CallConfig) -> Value {
         ("subset", calls.subset.into()),
         ("load_max", calls.load_max.into()),
         ("slow_start", calls.slow_start.map(time).into()),
+        ("idle_timeout", calls.idle_timeout.map(time).into()),
+        ("keepalive", calls.keepalive.map(time).into()),
+        ("removed_grace", calls.removed_grace.map(time).into()),
         ("send_proxy_protocol", json!(calls.send_proxy_protocol)),
     ])
 }
@@ -192,6 +199,11 @@ fn timeouts(timeouts: &Timeouts) -> Value {
         ("per_try", timeouts.per_try.map(time).into()),
         ("idle", time(timeouts.idle)),
         ("stream_idle", time(timeouts.stream_idle)),
+        ("grpc_idle", time(timeouts.grpc_idle)),
+        ("tunnel_idle", time(timeouts.tunnel_idle)),
+        ("keepalive", time(timeouts.keepalive)),
+        ("removed_grace", time(timeouts.removed_grace)),
+        ("handover", time(timeouts.handover)),
         ("discover", time(timeouts.discover)),
         ("settle", time(timeouts.settle)),
         ("drain", time(timeouts.drain)),

@@ -9,12 +9,18 @@ use http::HeaderName;
 
 use super::address::{ListenAddress, listen_address};
 use super::calls::CallConfig;
+use super::selection::Selection;
+use super::value::Time;
 
 /// A service with a local port of its own.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UpstreamConfig {
     /// The service's name in the catalog.
     pub service: String,
+    /// The name in logs and metrics, if it is not derived from the service and the tag.
+    pub name: Option<String>,
+    /// Which instances are called.
+    pub selection: Selection,
     /// The local address for the application.
     pub listen: ListenAddress,
     /// The protocol of the instances.
@@ -33,11 +39,23 @@ impl UpstreamConfig {
     pub fn new(service: &str, listen: ListenAddress) -> UpstreamConfig {
         UpstreamConfig {
             service: service.to_owned(),
+            name: None,
+            selection: Selection::default(),
             listen,
             protocol: Protocol::Auto,
             policy: Policy::default(),
             start_empty: false,
             calls: CallConfig::default(),
+        }
+    }
+
+    /// Returns the name in logs and metrics: `name`, or else `[TAG.]SERVICE`.
+    #[must_use]
+    pub fn label(&self) -> String {
+        match (&self.name, &self.selection.tag) {
+            (Some(name), _) => name.clone(),
+            (None, Some(tag)) => format!("{tag}.{}", self.service),
+            (None, None) => self.service.clone(),
         }
     }
 }
@@ -162,21 +180,53 @@ impl FromStr for UpstreamConfig {
             .split_once('=')
             .filter(|(service, _)| !service.is_empty())
             .ok_or_else(|| format!("{text:?}: expected NAME=ADDRESS:PORT[,protocol=..][,policy=..][,start-empty]"))?;
-        let mut parts = rest.split(',');
+        let mut parts = split_settings(rest);
         let listen = listen_address(parts.next().unwrap_or_default())?;
         let mut upstream = UpstreamConfig::new(service, listen);
+        let time = |text: &str| text.parse().map(|Time(time)| Some(time));
+        let once = |setting: &mut Option<String>, value: &str| match setting.replace(value.to_owned()) {
+            None => Ok(()),
+            Some(first) => {
+                Err(format!("{first:?} and {value:?} are given for one setting; combine conditions in a filter"))
+            }
+        };
         for part in parts {
             match part.split_once('=') {
                 Some(("protocol", value)) => upstream.protocol = value.parse()?,
                 Some(("policy", value)) => upstream.policy = value.parse()?,
+                Some(("name", value)) => upstream.name = Some(value.to_owned()),
+                Some(("tag", value)) => once(&mut upstream.selection.tag, value)?,
+                Some(("filter", value)) => once(&mut upstream.selection.filter, value)?,
+                Some(("query", value)) => once(&mut upstream.selection.query, value)?,
+                Some(("idle-timeout", value)) => upstream.calls.idle_timeout = time(value)?,
+                Some(("keepalive", value)) => upstream.calls.keepalive = time(value)?,
+                Some(("removed-grace", value)) => upstream.calls.removed_grace = time(value)?,
                 None if part == "start-empty" => upstream.start_empty = true,
                 _ => {
-                    return Err(format!("unknown upstream setting {part:?}; expected protocol, policy or start-empty"));
+                    return Err(format!(
+                        "unknown upstream setting {part:?}; expected protocol, policy, name, tag, filter, query, \
+                         idle-timeout, keepalive, removed-grace or start-empty"
+                    ));
                 }
             }
         }
         Ok(upstream)
     }
+}
+
+/// Splits at the commas that are outside the quotes of a filter.
+fn split_settings(text: &str) -> impl Iterator<Item = &str> {
+    let (mut quote, mut is_escaped) = (None, false);
+    text.split(move |letter| {
+        match (quote, letter) {
+            _ if is_escaped => is_escaped = false,
+            (Some('"'), '\\') => is_escaped = true,
+            (None, '"' | '`') => quote = Some(letter),
+            (Some(open), _) if open == letter => quote = None,
+            _ => {}
+        }
+        quote.is_none() && letter == ','
+    })
 }
 
 #[cfg(test)]

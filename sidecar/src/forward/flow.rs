@@ -6,8 +6,8 @@
 use std::future::{Future, poll_fn};
 use std::io;
 use std::pin::pin;
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, OnceLock};
 use std::task::Poll;
 use std::time::Duration;
 
@@ -39,7 +39,7 @@ impl Side {
 
 /// The bytes of one connection, and the side that broke it.
 pub(crate) struct Flow<'a> {
-    state: &'a ConnectionState,
+    state: &'a Arc<ConnectionState>,
     counters: &'a Counters,
     /// Indexed by the sending side.
     bytes: [AtomicU64; 2],
@@ -48,8 +48,12 @@ pub(crate) struct Flow<'a> {
 
 impl<'a> Flow<'a> {
     /// Begins to observe a connection.
-    pub(crate) fn new(state: &'a ConnectionState, counters: &'a Counters) -> Flow<'a> {
+    pub(crate) fn new(state: &'a Arc<ConnectionState>, counters: &'a Counters) -> Flow<'a> {
         Flow { state, counters, bytes: Default::default(), broken: OnceLock::new() }
+    }
+
+    pub(super) fn state(&self) -> &Arc<ConnectionState> {
+        self.state
     }
 
     /// Counts bytes that a side has sent.

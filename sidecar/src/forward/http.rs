@@ -8,9 +8,9 @@ use std::io::{self, ErrorKind};
 use std::sync::Arc;
 use std::time::Instant;
 
-use callboard::call::{CallError, Reason, Undelivered};
+use callboard::call::{CallError, Reason, Undelivered, is_grpc};
 use callboard::catalog::Member;
-use callboard::http::{UpgradedStream, UploadStalled, has_header};
+use callboard::http::{UploadStalled, has_header};
 use callboard::load;
 use http::header::{CONNECTION, EXPECT, HeaderValue, TE, UPGRADE};
 use http::{Method, Request, Response, StatusCode, Version};
@@ -21,6 +21,7 @@ use super::answer::AnswerForm;
 use super::expectation::{Asked, expectation};
 use super::failure::Failure;
 use super::flow::Flow;
+use super::link::Link;
 use super::request_body::RequestBody;
 use super::response_body::ResponseBody;
 use super::trace::{PARENT, Parent};
@@ -218,7 +219,10 @@ impl Exchange<'_> {
             // The connection cannot be reused, because the client may or may not send the body now.
             response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
         }
-        let pause_max = self.local.upstream.timeouts.stream_idle;
+        let timeouts = &self.local.upstream.timeouts;
+        let general = if is_grpc(response.headers()) { timeouts.grpc_idle } else { timeouts.stream_idle };
+        // The SDK enforces the deadline of a route or a caller, which wins over a general limit.
+        let pause_max = (!general.is_zero() && response.body().deadline().is_none()).then_some(general);
         response.map(|body| ResponseBody::stream(body, pause_max, self.asked.take()))
     }
 
@@ -237,14 +241,13 @@ impl Exchange<'_> {
         set_upgrade(response.headers_mut(), protocol);
         let (head, body) = response.into_parts();
         let (local, worker) = (Arc::clone(self.local), Arc::clone(&self.client.worker));
-        let state = worker.connections.add(ConnectionKind::Other);
-        worker.tasks.spawn(async move {
+        let state = worker.connections.add(ConnectionKind::Tunnel);
+        self.client.worker.tasks.spawn(async move {
             // The body holds the guard of the pick, which counts the instance as busy while the tunnel is open.
-            let _body = body;
             match tokio::try_join!(client_upgrade, server) {
                 Ok((client, server)) => {
-                    local.counters().tunnels.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
-                    tunnel::join(client, UpgradedStream::from(server), &Flow::new(&state, local.counters())).await;
+                    let links = [&mut Link::upgraded(client), &mut Link::upgraded(server)];
+                    tunnel::join(links, &worker, &local, body.endpoint(), &Flow::new(&state, local.counters())).await;
                 }
                 Err(error) => {
                     tracing::debug!(error = &error as &dyn std::error::Error, "upgrade failed");

@@ -10,6 +10,7 @@ use futures_util::FutureExt as _;
 use http::Response;
 use http_body::{Body as _, Frame, SizeHint};
 use http_body_util::BodyExt as _;
+use tokio::time::Instant;
 
 use super::expectation::Asked;
 use super::failure::Failure;
@@ -42,7 +43,7 @@ enum Kind {
     /// The stream of an instance, with the guard of its pick.
     Stream {
         body: UpstreamBody,
-        pause: Pause,
+        pause: Option<Pause>,
         /// The request body may still wait to be asked for; it is not needed after the response.
         _asked: Option<Asked>,
     },
@@ -64,8 +65,8 @@ impl ResponseBody {
     }
 
     /// Forwards the body of an instance, which may stand still for `pause_max`.
-    pub(super) fn stream(body: UpstreamBody, pause_max: Duration, asked: Option<Asked>) -> ResponseBody {
-        ResponseBody::new(Kind::Stream { body, pause: Pause::new(pause_max), _asked: asked })
+    pub(super) fn stream(body: UpstreamBody, pause_max: Option<Duration>, asked: Option<Asked>) -> ResponseBody {
+        ResponseBody::new(Kind::Stream { body, pause: pause_max.map(Pause::new), _asked: asked })
     }
 
     /// States the outcome of a failure that the sidecar itself reports.
@@ -121,12 +122,18 @@ impl http_body::Body for ResponseBody {
         let mut failure = Failure::Reset;
         let frame = match &mut this.kind {
             Kind::Text(text) => Poll::Ready(text.take().map(|text| Ok(Frame::data(text)))),
-            Kind::Stream { body, pause, .. } => match Pin::new(body).poll_frame(cx) {
+            Kind::Stream { body, pause, .. } => match Pin::new(&mut *body).poll_frame(cx) {
                 Poll::Ready(frame) => {
-                    pause.moved();
+                    if let Some(pause) = pause {
+                        pause.moved();
+                    }
+                    if matches!(frame, Some(Err(_))) && body.deadline().is_some_and(|it| it.at() <= Instant::now()) {
+                        failure = Failure::Timeout;
+                    }
                     Poll::Ready(frame.map(|frame| frame.map_err(BodyError::from)))
                 }
                 Poll::Pending => {
+                    let Some(pause) = pause else { return Poll::Pending };
                     failure = Failure::Timeout;
                     pause.poll(cx).map(|stalled| Some(Err(stalled.into())))
                 }

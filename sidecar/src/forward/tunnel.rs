@@ -4,45 +4,97 @@
 //! buffers of their own. The end of one direction is forwarded alone, a reset resets the other side.
 
 use std::cell::RefCell;
+use std::future::poll_fn;
 use std::io;
-use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::mem::take;
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
-use callboard::http::UpgradedStream;
-use hyper_util::rt::TokioIo;
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
+use callboard::endpoint::Endpoint;
+use futures_util::TryFutureExt;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
 
 use super::flow::{Flow, Side};
-use crate::clients::client_io::{ClientIo, ClientStream};
+use super::link::{Link, Transport};
 use crate::ports::socket::Socket;
+use crate::upstreams::tunnels::{Cut, Tunnel};
+use crate::upstreams::upstream::WorkerUpstream;
+use crate::workers::worker::Worker;
 
 /// The size of a thread's buffer: large enough that the kernel limits bulk transfers.
 const BUFFER: usize = 64 * 1024;
-/// The size of each buffer of an upgraded connection.
-const UPGRADED_BUFFER: usize = 16 * 1024;
+/// The size of each buffer of other streams.
+const STREAM_BUFFER: usize = 16 * 1024;
 
 thread_local!(static SHARED: RefCell<Box<[u8]>> = RefCell::new(vec![0; BUFFER].into_boxed_slice()));
 
-/// A socket, and the bytes that were read from it already.
-type OpenSocket = (Socket, Bytes);
-
-/// Copies in both directions. The end of one side is forwarded to the other; a signal to close ends both.
-pub(super) async fn pump(client: OpenSocket, server: OpenSocket, flow: &Flow<'_>) {
-    let ((client, from_client), (server, from_server)) = (client, server);
-    let both = async {
-        // An error in one direction ends both, because half of an exchange is useless.
-        tokio::try_join!(
-            one_way(Side::Client, &client, from_client, &server, flow),
-            one_way(Side::Instance, &server, from_server, &client, flow),
-        )
-    };
-    if let Some(Err(error)) = flow.unless_dropped(both).await {
-        tracing::debug!(error = &error as &dyn std::error::Error, "raw connection failed; resetting both sides");
-        // A plain close would look like the end of the data. One side is closed already.
-        client.reset_on_close();
-        server.reset_on_close();
+/// Copies in both directions until both have ended, one fails, or the sidecar closes the tunnel.
+pub(crate) async fn join(
+    [client, server]: [&mut Link; 2],
+    worker: &Worker,
+    local: &Arc<WorkerUpstream>,
+    instance: &Endpoint,
+    flow: &Flow<'_>,
+) {
+    local.counters().tunnels.fetch_add(1, Relaxed);
+    client.keep_alive(local.upstream.timeouts.keepalive);
+    server.keep_alive(local.upstream.timeouts.keepalive);
+    let tunnel = worker.tunnels.add(local, instance, flow.state());
+    let copied = flow.unless_dropped(pin!(both_ways(client, server, &tunnel, flow))).await;
+    match copied {
+        Some(Ok(())) => return,
+        Some(Err(error)) if error.kind() == io::ErrorKind::TimedOut => tunnel.log(Cut::Unreachable),
+        Some(Err(error)) => {
+            tracing::debug!(error = &error as &dyn std::error::Error, "tunnel failed; resetting both sides");
+        }
+        None => {
+            tunnel.log(tunnel.cut());
+            if matches!(tunnel.cut(), Cut::Idle(_)) {
+                return;
+            }
+        }
     }
+    // A plain close would look like the end of the data.
+    client.reset_on_close();
+    server.reset_on_close();
+}
+
+/// An error in one direction ends both, because half of an exchange is useless.
+async fn both_ways(client: &mut Link, server: &mut Link, tunnel: &Tunnel, flow: &Flow<'_>) -> io::Result<()> {
+    let (from_client, from_server) = (take(&mut client.ahead), take(&mut server.ahead));
+    let ended = |()| tunnel.half_closed();
+    if let (Transport::Plain(client), Transport::Plain(server)) = (&mut client.transport, &mut server.transport) {
+        return tokio::try_join!(
+            one_way(Side::Client, client, from_client, server, flow).map_ok(ended),
+            one_way(Side::Instance, server, from_server, client, flow).map_ok(ended),
+        )
+        .map(drop);
+    }
+    // In a box, so that a plain connection keeps no room for it.
+    Box::pin(async move {
+        let (client, server) = (tokio::io::split(client.stream()), tokio::io::split(server.stream()));
+        tokio::try_join!(
+            one_way_buffered(Side::Client, from_client.as_ref().chain(client.0), server.1, flow).map_ok(ended),
+            one_way_buffered(Side::Instance, from_server.as_ref().chain(server.0), client.1, flow).map_ok(ended),
+        )
+        .map(drop)
+    })
+    .await
+}
+
+/// Reads the next bytes into `ahead`; none at the end of the stream, which a further read finds again.
+pub(super) async fn read_ahead(link: &mut Link) -> io::Result<()> {
+    poll_fn(|cx| {
+        SHARED.with_borrow_mut(|buffer| {
+            let mut read = ReadBuf::new(buffer);
+            Pin::new(link.stream())
+                .poll_read(cx, &mut read)
+                .map_ok(|()| link.ahead = Bytes::copy_from_slice(read.filled()))
+        })
+    })
+    .await
 }
 
 /// Copies what `side` sends.
@@ -91,80 +143,20 @@ enum Step {
     Rest(usize, Vec<u8>),
 }
 
-/// Joins a client connection that has switched protocols with the connection to an instance.
-pub(crate) async fn join(client: hyper::upgrade::Upgraded, server: UpgradedStream, flow: &Flow<'_>) {
-    let (stream, ahead) = match client.downcast::<ClientIo>() {
-        Ok(parts) => parts.io.into_stream(parts.read_buf),
-        Err(client) => return copy(TokioIo::new(client), server, flow).await,
-    };
-    match (stream, server) {
-        (ClientStream::Plain(client), UpgradedStream::Tcp(server, from_server)) => {
-            pump((client, ahead), (Socket::Tcp(server), from_server), flow).await;
-        }
-        (stream, server) => {
-            let (read, write) = tokio::io::split(stream);
-            let client = tokio::io::join(tokio::io::AsyncReadExt::chain(io::Cursor::new(ahead), read), write);
-            copy(client, server, flow).await;
-        }
+/// Copies what `side` sends, between streams that are not both plain sockets.
+async fn one_way_buffered(
+    side: Side,
+    mut from: impl AsyncRead + Unpin,
+    mut to: impl AsyncWrite + Unpin,
+    flow: &Flow<'_>,
+) -> io::Result<()> {
+    let (reading, writing) = (|error| flow.broke(side, error), |error| flow.broke(side.other(), error));
+    let mut buffer = Vec::with_capacity(STREAM_BUFFER);
+    while from.read_buf(&mut buffer).await.map_err(reading)? > 0 {
+        to.write_all(&buffer).await.map_err(writing)?;
+        to.flush().await.map_err(writing)?;
+        flow.moved(side, buffer.len());
+        buffer.clear();
     }
-}
-
-/// Copies between streams that are not plain sockets.
-async fn copy(mut client: impl AsyncRead + AsyncWrite + Unpin, server: UpgradedStream, flow: &Flow<'_>) {
-    let copied = match server {
-        UpgradedStream::Tcp(mut socket, ahead) => {
-            if let Err(error) = client.write_all(&ahead).await {
-                tracing::debug!(error = &error as &dyn std::error::Error, "tunnel failed");
-                return;
-            }
-            flow.unless_dropped(copy_both(&mut client, &mut Counted { inner: &mut socket, flow })).await
-        }
-        UpgradedStream::Other(inner) => flow.unless_dropped(copy_both(&mut client, &mut Counted { inner, flow })).await,
-    };
-    if let Some(Err(error)) = copied {
-        tracing::debug!(error = &error as &dyn std::error::Error, "tunnel failed");
-    }
-}
-
-async fn copy_both(
-    client: &mut (impl AsyncRead + AsyncWrite + Unpin),
-    server: &mut (impl AsyncRead + AsyncWrite + Unpin),
-) -> io::Result<(u64, u64)> {
-    tokio::io::copy_bidirectional_with_sizes(client, server, UPGRADED_BUFFER, UPGRADED_BUFFER).await
-}
-
-/// Observes the server's side of a tunnel.
-struct Counted<'a, T> {
-    inner: T,
-    flow: &'a Flow<'a>,
-}
-
-impl<T: AsyncRead + Unpin> AsyncRead for Counted<'_, T> {
-    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        let before = buf.filled().len();
-        let read = Pin::new(&mut self.inner).poll_read(cx, buf);
-        let length = buf.filled().len() - before;
-        if length > 0 {
-            self.flow.moved(Side::Instance, length);
-        }
-        read.map_err(|error| self.flow.broke(Side::Instance, error))
-    }
-}
-
-impl<T: AsyncWrite + Unpin> AsyncWrite for Counted<'_, T> {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
-        let written = Pin::new(&mut self.inner).poll_write(cx, buf);
-        if let Poll::Ready(Ok(length)) = &written {
-            self.flow.moved(Side::Client, *length);
-        }
-        written.map_err(|error| self.flow.broke(Side::Instance, error))
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.inner).poll_flush(cx)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.inner).poll_shutdown(cx)
-    }
+    to.shutdown().await.map_err(writing)
 }

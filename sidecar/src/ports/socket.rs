@@ -70,14 +70,6 @@ impl Socket {
             Socket::Unix(socket) => SockRef::from(socket).shutdown(Shutdown::Write),
         }
     }
-
-    /// Makes closing send a reset, so that it does not look like the end of the data. Unix sockets have no reset.
-    pub(crate) fn reset_on_close(&self) {
-        if let Socket::Tcp(socket) = self {
-            // Fails only for a socket that is closed already.
-            let _ = socket.set_zero_linger();
-        }
-    }
 }
 
 impl AsyncRead for Socket {

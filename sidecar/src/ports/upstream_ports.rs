@@ -56,25 +56,10 @@ impl Ports {
         bind(&name(config), &config.listen, workers, inherited)
     }
 
-    /// Serves an upstream on its bound address.
-    pub(crate) fn open(&mut self, config: UpstreamConfig, bound: Vec<BoundSocket>) -> Result<(), Error> {
-        let locals = self.directory.configured(&config, self.timeouts).map_err(Error::Client)?;
-        let closed = CancellationToken::new();
-        let sockets = bound.iter().map(BoundSocket::try_clone).collect::<Result<_, _>>();
-        let sockets = sockets.map_err(|source| Error::Listen {
-            what: name(&config),
-            address: config.listen.to_string(),
-            source,
-        })?;
-        let targets: Vec<_> = locals.into_iter().map(|local| Arc::new(RwLock::new(local))).collect();
-        // There may be more sockets than workers.
-        for (bound, (target, worker)) in bound.into_iter().zip(targets.iter().zip(&self.workers).cycle()) {
-            let target = Arc::new(ListenerTarget::Upstream(Arc::clone(target)));
-            // A worker that has ended ends the server as well.
-            let _ = worker.send(OpenListener { bound, target, closed: closed.clone(), expects_header: false });
-        }
-        self.open.push(Port { config, targets, closed, sockets });
-        Ok(())
+    /// Serves the upstreams on their bound addresses.
+    pub(crate) fn start(&mut self, wanted: &[UpstreamConfig], bound: Vec<Vec<BoundSocket>>) -> Result<(), Error> {
+        let mut bound = bound.into_iter();
+        self.apply(wanted, self.timeouts, |_| Ok(bound.next().unwrap_or_default()))
     }
 
     /// The listening sockets, with the names of their ports.
@@ -93,9 +78,8 @@ impl Ports {
         for port in &self.open {
             for target in &port.targets {
                 let local = Arc::clone(&target.read());
-                local.wait_until_discovered().await;
-                if !local.upstream.is_discovered() {
-                    return Err(port.config.service.clone());
+                if !local.discover().await {
+                    return Err(port.config.label());
                 }
             }
         }
@@ -105,49 +89,94 @@ impl Ports {
     /// Opens, changes and closes ports so that they match the settings.
     ///
     /// # Errors
-    /// When an address cannot be bound; nothing was changed then.
+    /// When an upstream cannot be opened or its address cannot be bound; nothing was changed then.
     pub(crate) fn reload(&mut self, wanted: &[UpstreamConfig], timeouts: Timeouts) -> Result<(), Error> {
-        let is_same = |port: &Port, wanted: &UpstreamConfig| {
-            port.config.service == wanted.service && port.config.listen == wanted.listen
-        };
-        let mut new = Vec::new();
+        let workers = self.workers.len();
+        self.apply(wanted, timeouts, |config| Ok(Ports::bind(config, workers, &mut Inherited::default())?.1))
+    }
+
+    /// Prepares everything that can fail, and only then changes the ports. `bind` supplies the sockets of a new port.
+    fn apply(
+        &mut self,
+        wanted: &[UpstreamConfig],
+        timeouts: Timeouts,
+        mut bind: impl FnMut(&UpstreamConfig) -> Result<Vec<BoundSocket>, Error>,
+    ) -> Result<(), Error> {
+        let (mut upstreams, mut added) = (Vec::new(), Vec::new());
         for config in wanted {
-            if !self.open.iter().any(|port| is_same(port, config)) {
-                new.push((config, Ports::bind(config, self.workers.len(), &mut Inherited::default())?));
+            let port = self.open.iter().find(|port| port.serves(config));
+            let locals = match port.filter(|port| port.config == *config && timeouts == self.timeouts) {
+                Some(port) => port.targets.iter().map(|target| Arc::clone(&target.read())).collect(),
+                None => self
+                    .directory
+                    .prepare(config, timeouts)
+                    .map_err(|source| Error::Upstream { name: config.label(), source })?,
+            };
+            if port.is_none() {
+                let bound = bind(config)?;
+                added.push((Port::new(config, &locals, &bound)?, bound));
             }
+            upstreams.push(locals);
         }
-        let all_changed = timeouts != self.timeouts;
+
         self.timeouts = timeouts;
-        self.open.retain(|port| {
-            let keep = wanted.iter().any(|config| is_same(port, config));
-            if !keep {
-                tracing::info!(service = port.config.service, address = %port.config.listen, "closing a port");
+        self.open.retain_mut(|port| {
+            let Some((config, locals)) = wanted.iter().zip(&upstreams).find(|(config, _)| port.serves(config)) else {
+                tracing::info!(service = port.config.label(), address = %port.config.listen, "closing a port");
                 port.closed.cancel();
-                if !wanted.iter().any(|config| config.service == port.config.service) {
-                    self.directory.close(&port.config.service);
-                }
-            }
-            keep
+                return false;
+            };
+            port.config = config.clone();
+            port.lead_to(locals);
+            true
         });
-        for port in &mut self.open {
-            let Some(config) = wanted.iter().find(|config| is_same(port, config)) else { continue };
-            if *config != port.config || all_changed {
-                let locals = self.directory.configured(config, timeouts).map_err(Error::Client)?;
-                for (target, local) in port.targets.iter().zip(locals) {
-                    *target.write() = local;
-                }
-                port.config = config.clone();
-            }
+        for (port, bound) in added {
+            self.listen(port, bound);
         }
-        for (config, (address, bound)) in new {
-            self.open(config.clone(), bound)?;
-            tracing::info!(service = config.service, %address, "opened a port");
-        }
+        self.directory.configure(upstreams, timeouts);
         Ok(())
+    }
+
+    /// Gives the sockets of a port to the workers. There may be more sockets than workers.
+    fn listen(&mut self, port: Port, bound: Vec<BoundSocket>) {
+        let address = bound.first().and_then(|socket| socket.address().ok()).map(tracing::field::display);
+        for (bound, (target, worker)) in bound.into_iter().zip(port.targets.iter().zip(&self.workers).cycle()) {
+            let target = Arc::new(ListenerTarget::Upstream(Arc::clone(target)));
+            // A worker that has ended ends the server as well.
+            let _ = worker.send(OpenListener { bound, target, closed: port.closed.clone(), expects_header: false });
+        }
+        tracing::info!(service = port.config.label(), address, "opened a port");
+        self.open.push(port);
+    }
+}
+
+impl Port {
+    fn new(config: &UpstreamConfig, locals: &[Arc<WorkerUpstream>], bound: &[BoundSocket]) -> Result<Port, Error> {
+        let failed = |source| Error::Listen { what: name(config), address: config.listen.to_string(), source };
+        let port = Port {
+            config: config.clone(),
+            targets: locals.iter().map(|local| Arc::new(RwLock::new(Arc::clone(local)))).collect(),
+            closed: CancellationToken::new(),
+            sockets: bound.iter().map(BoundSocket::try_clone).collect::<Result<_, _>>().map_err(failed)?,
+        };
+        port.lead_to(locals);
+        Ok(port)
+    }
+
+    /// Returns whether this is the port of an upstream. Its address decides, so it can pass to another service.
+    fn serves(&self, config: &UpstreamConfig) -> bool {
+        self.config.listen == config.listen && (!config.listen.is_any_port() || self.config.label() == config.label())
+    }
+
+    fn lead_to(&self, locals: &[Arc<WorkerUpstream>]) {
+        for (target, local) in self.targets.iter().zip(locals) {
+            local.attach(target);
+            *target.write() = Arc::clone(local);
+        }
     }
 }
 
 /// The name of a port, for messages and for a process that takes its sockets.
 fn name(config: &UpstreamConfig) -> String {
-    format!("upstream {}", config.service)
+    format!("upstream {}", config.label())
 }

@@ -4,11 +4,11 @@
 //! result. Called by `accept`.
 
 use std::collections::HashMap;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
-use callboard::http::UpgradedStream;
 use http::header::HOST;
 use http::{Method, Request, Response, StatusCode};
 use parking_lot::Mutex;
@@ -18,10 +18,10 @@ use crate::clients::connection::ConnectionKind;
 use crate::forward::answer::AnswerForm;
 use crate::forward::failure::Failure;
 use crate::forward::flow::Flow;
+use crate::forward::link::Link;
 use crate::forward::request_body::RequestBody;
 use crate::forward::response_body::ResponseBody;
 use crate::forward::{http as forward_http, target, tcp, tunnel};
-use crate::ports::socket::Socket;
 use crate::telemetry::report::Report;
 use crate::upstreams::directory::{Directory, OpenError};
 use crate::upstreams::upstream::WorkerUpstream;
@@ -114,10 +114,10 @@ pub(crate) async fn call(
     report: &Report,
 ) -> Response<ResponseBody> {
     local.upstream.touch(client.worker.ticks.load(Relaxed));
-    local.wait_until_discovered().await;
     if request.method() == Method::CONNECT {
         return connect(Arc::clone(local), client, request, report).await;
     }
+    local.wait_for_protocol().await;
     forward_http::forward(local, client, request, report).await
 }
 
@@ -128,28 +128,27 @@ async fn connect(
     mut request: Box<Request<RequestBody>>,
     report: &Report,
 ) -> Response<ResponseBody> {
-    let hash = local.upstream.hash_of_client(client.address);
-    let (server, mut picked) = match tcp::Attempts::new(&local, hash).connect().await {
+    let ask = local.upstream.pick_for(client.address);
+    let open = |stream, _| std::future::ready(Ok(Link::opened(stream, Bytes::new())));
+    let (mut server, mut picked) = match local.upstream.connector.connect_with(&ask, Some(client.address), open).await {
         Ok(connected) => connected,
         Err(error) => {
-            let failure = error.failure();
+            let failure = tcp::failure_of(&error);
             local.counters().failed(failure);
             return failure.answer(AnswerForm::of(request.headers()), error);
         }
     };
+    picked.answered();
     report.tries(picked.member());
     let waiting = hyper::upgrade::on(&mut *request);
-    let state = client.worker.connections.add(ConnectionKind::Other);
+    let state = client.worker.connections.add(ConnectionKind::Tunnel);
+    let worker = Arc::clone(&client.worker);
     client.worker.tasks.spawn(async move {
         match waiting.await {
             Ok(client) => {
-                local.counters().tunnels.fetch_add(1, Relaxed);
-                let server = match server {
-                    Socket::Tcp(server) => UpgradedStream::Tcp(server, Bytes::new()),
-                    server => UpgradedStream::Other(Box::pin(server)),
-                };
-                let flow = Flow::new(&state, local.counters());
-                flow.watch(&mut picked, tunnel::join(client, server, &flow)).await;
+                let (flow, instance) = (Flow::new(&state, local.counters()), Arc::clone(picked.member()));
+                let links = [&mut Link::upgraded(client), &mut server];
+                flow.watch(&mut picked, pin!(tunnel::join(links, &worker, &local, instance.endpoint(), &flow))).await;
             }
             Err(error) => {
                 tracing::debug!(error = &error as &dyn std::error::Error, "the client did not complete the tunnel");

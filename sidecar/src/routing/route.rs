@@ -26,7 +26,7 @@ pub(crate) enum RouteError {
         domain: String,
     },
     /// The name is in the domain but is not a service name.
-    #[error("host {host:?} is not of the form [TAG.]NAME.service[.DATACENTER].{domain}")]
+    #[error("host {host:?} is not of the form [TAG.]NAME.service[.DATACENTER].{domain} or NAME.query.{domain}")]
     Malformed {
         /// The host, truncated to a printable length.
         host: String,
@@ -77,6 +77,8 @@ pub(crate) fn route(authority: &str, domain: &str) -> Result<Route, RouteError> 
     let (front, datacenter) = match labels.as_slice() {
         [front @ .., "service"] => (front, None),
         [front @ .., "service", datacenter] => (front, Some((*datacenter).to_owned())),
+        [query @ .., "query"] => return query_route(query, None).ok_or_else(malformed),
+        [query @ .., "query", datacenter] => return query_route(query, Some(datacenter)).ok_or_else(malformed),
         _ => return Err(malformed()),
     };
     let (name, tag) = match front {
@@ -90,6 +92,12 @@ pub(crate) fn route(authority: &str, domain: &str) -> Result<Route, RouteError> 
     };
     let service = ServiceName::parse(name).map_err(|_| malformed())?;
     Ok(Route { service, tag: tag.map(str::to_owned), datacenter })
+}
+
+/// Returns the route of `NAME.query[.DATACENTER].DOMAIN`. The name of a prepared query may have several labels.
+fn query_route(query: &[&str], datacenter: Option<&str>) -> Option<Route> {
+    let service = ServiceName::parse(&(query.join(".") + callboard::watch::QUERY_SUFFIX)).ok()?;
+    (!query.is_empty()).then(|| Route { service, tag: None, datacenter: datacenter.map(str::to_owned) })
 }
 
 /// Removes the port from an authority.

@@ -26,7 +26,7 @@ use super::registration::{Continued, InboundPorts, Registration};
 use super::stop::Stop;
 use crate::admin::{Admin, Events};
 use crate::clients::accept::{ListenerTarget, OpenListener};
-use crate::config::{Config, ListenAddress, Protocol};
+use crate::config::{Config, ListenAddress, Protocol, Timeouts, check};
 use crate::error::Error;
 use crate::ports::bind::bind;
 use crate::ports::handover::{Predecessor, Successor};
@@ -53,7 +53,7 @@ pub struct Addresses {
     /// The port in front of the local application.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub inbound: Option<ListenAddress>,
-    /// The addresses of the upstreams, by service.
+    /// The addresses of the upstreams, by name.
     pub upstreams: BTreeMap<String, ListenAddress>,
 }
 
@@ -137,7 +137,7 @@ impl Server {
         let mut upstream_addresses = BTreeMap::new();
         for upstream in &config.upstreams {
             let (address, bound) = Ports::bind(upstream, config.threads, &mut inherited)?;
-            upstream_addresses.insert(upstream.service.clone(), address);
+            upstream_addresses.insert(upstream.label(), address);
             upstreams.push(bound);
         }
         let (admin_address, admin) = bind(ADMIN, &config.admin.into(), 1, &mut inherited)?;
@@ -228,9 +228,7 @@ impl Server {
             .as_ref()
             .map(|(requests, responder)| InboundPorts { requests: *requests, probes: responder.port() });
         let mut ports = Ports::new(Arc::clone(&directory), listeners, config.timeouts);
-        for (upstream, bound) in config.upstreams.iter().zip(upstreams) {
-            ports.open(upstream.clone(), bound)?;
-        }
+        ports.start(&config.upstreams, upstreams)?;
 
         let continued = match predecessor {
             None => None,
@@ -306,7 +304,7 @@ impl Server {
         match successor.filter(Successor::is_ready) {
             Some(successor) => {
                 admin_task.abort();
-                stop.leave_to(successor, registration, shutdown).await;
+                stop.leave_to(successor, registration, config.timeouts.handover, shutdown).await;
             }
             None => stop.drain(config.timeouts.settle, registration, before_close).await,
         }
@@ -416,10 +414,14 @@ async fn open_inbound(
     Ok(Some((address.port(), responder)))
 }
 
-/// Applies new settings as far as that is possible without a restart.
+/// Applies all new settings that need no restart, or none of them.
 fn reload(config: &mut Config, new: Config, ports: &mut Ports) {
     let restart = config.needs_restart(&new);
-    if let Err(error) = ports.reload(&new.upstreams, new.timeouts) {
+    let Timeouts { request_header, idle, discover, .. } = config.timeouts;
+    let timeouts = Timeouts { request_header, idle, discover, ..new.timeouts };
+    let next = Config { upstreams: new.upstreams, timeouts, ..config.clone() };
+    // The new upstreams must also agree with the settings that stay until a restart.
+    if let Err(error) = check(&next).and_then(|()| ports.reload(&next.upstreams, timeouts)) {
         let cause = std::error::Error::source(&error).map(tracing::field::display);
         tracing::error!(%error, cause, "could not apply the new settings; keeping the earlier ones");
         return;
@@ -429,7 +431,7 @@ fn reload(config: &mut Config, new: Config, ports: &mut Ports) {
     } else {
         tracing::warn!(settings = restart.join(", "), "new settings applied, except those that need a restart");
     }
-    (config.upstreams, config.timeouts) = (new.upstreams, new.timeouts);
+    *config = next;
 }
 
 /// Closes services that were opened on the shared port and are unused.

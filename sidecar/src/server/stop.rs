@@ -61,11 +61,12 @@ impl Stop<'_> {
     }
 
     /// Leaves new connections to another process. The open ones end when their clients close them or have a response,
-    /// or by the time limits of a shutdown once this process is told to stop.
+    /// or by the time limits of a shutdown once `handover` has passed or this process is told to stop.
     pub(crate) async fn leave_to(
         &mut self,
         successor: Successor,
         registration: Registration,
+        handover: Duration,
         shutdown: impl Future<Output = ()>,
     ) {
         for worker in self.workers {
@@ -85,6 +86,9 @@ impl Stop<'_> {
         tokio::select! {
             () = ended(&mut self.running) => return,
             () = shutdown => {}
+            () = tokio::time::sleep(handover) => {
+                tracing::warn!(after = ?handover, "handover time exceeded; draining the remaining connections");
+            }
         }
         for worker in self.workers {
             worker.connections.send(ShutdownSignal::Finish);

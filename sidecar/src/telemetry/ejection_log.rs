@@ -14,21 +14,23 @@ const LOOK_EVERY: Duration = Duration::from_millis(250);
 
 /// Runs until it is dropped.
 pub(crate) async fn run(directory: Arc<Directory>) {
-    let mut ejected: HashMap<(String, EndpointKey), String> = HashMap::new();
+    let mut ejected: HashMap<(String, Arc<str>, EndpointKey), String> = HashMap::new();
     let mut looks = tokio::time::interval(LOOK_EVERY);
     looks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         looks.tick().await;
         let mut still = HashMap::new();
         for upstream in directory.upstreams() {
-            let snapshot = upstream.balancer.snapshot();
-            if !snapshot.ejections().any() {
+            let targets = upstream.targets();
+            if !targets.snapshots().any(|snapshot| snapshot.ejections().any()) {
                 continue;
             }
-            let now = snapshot.ejections().clock().coarse();
-            for member in snapshot.members().iter().filter(|member| member.stats().is_ejected(now)) {
+            for (target, snapshot, member) in targets.members() {
+                if !member.stats().is_ejected(snapshot.ejections().clock().coarse()) {
+                    continue;
+                }
                 let (stats, endpoint) = (member.stats(), member.endpoint());
-                let key = (upstream.label.clone(), stats.key());
+                let key = (upstream.label.clone(), Arc::clone(&target.service), stats.key());
                 if !ejected.contains_key(&key) {
                     tracing::warn!(
                         service = upstream.label,
@@ -41,7 +43,7 @@ pub(crate) async fn run(directory: Arc<Directory>) {
                 still.insert(key, endpoint.id().to_owned());
             }
         }
-        for ((service, _), instance) in ejected.iter().filter(|(key, _)| !still.contains_key(*key)) {
+        for ((service, ..), instance) in ejected.iter().filter(|(key, _)| !still.contains_key(*key)) {
             tracing::info!(service, instance, "instance no longer ejected");
         }
         ejected = still;

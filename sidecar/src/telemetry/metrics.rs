@@ -93,6 +93,8 @@ impl WorkerCounters {
 /// One instance.
 #[derive(Debug, Serialize)]
 pub(crate) struct InstanceView {
+    /// Its service, which differs from that of the upstream after a redirect or failover.
+    pub(crate) service: String,
     pub(crate) id: String,
     pub(crate) address: String,
     /// The health according to the registry.

@@ -8,20 +8,18 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use callboard::balance::Balancer;
-use callboard::call::HttpService;
+use callboard::call::{HttpService, HttpSettings};
 use callboard::catalog::{Catalog, Snapshot};
 use callboard::config::ClientBuilder;
 use callboard::endpoint::{Clock, Ejection, Endpoint};
 use callboard::mesh::Mesh;
 use callboard::{Client, Error as SdkError};
-use callboard_proto::name::ServiceName;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
-use super::catalog_feed::CatalogFeed;
-use super::upstream::{MakeService, Settings, Upstream, WorkerUpstream};
+use super::upstream::{Settings, Upstream, WorkerUpstream};
 use crate::config::{
-    CallConfig, InboundConfig, ListenAddress, Policy, Protocol, ServiceConfig, Timeouts, UpstreamConfig,
+    CallConfig, InboundConfig, ListenAddress, Policy, Selection, ServiceConfig, Timeouts, UpstreamConfig,
 };
 use crate::routing::inbound;
 use crate::routing::route::Route;
@@ -65,23 +63,27 @@ pub(crate) struct Directory {
     /// The runtime of the watches; workers only carry requests.
     runtime: Handle,
     clients: Mutex<HashMap<Option<String>, Client>>,
-    open: Mutex<HashMap<Route, OpenUpstream>>,
+    open: Mutex<Open>,
     /// The identity of this sidecar, if connections need one.
     mesh: OnceLock<Mesh>,
     /// The local application behind the inbound port.
     application: Mutex<Option<Arc<Upstream>>>,
     on_demand: Settings,
     on_demand_max: usize,
-    timeouts: Timeouts,
+    /// How long the first calls wait for the registry.
+    discover: Duration,
     workers: usize,
 }
 
-struct OpenUpstream {
-    upstream: Arc<Upstream>,
-    /// One part for each worker.
-    locals: Vec<Arc<WorkerUpstream>>,
-    /// Configured upstreams are never closed.
-    configured: bool,
+/// An upstream as its parts, one for each worker. There is at least one.
+pub(crate) type Parts = Vec<Arc<WorkerUpstream>>;
+
+struct Open {
+    /// The upstreams of the settings.
+    configured: Vec<Parts>,
+    /// The upstreams that were opened because a request on the shared port named them.
+    named: HashMap<Route, Parts>,
+    timeouts: Timeouts,
 }
 
 impl Directory {
@@ -97,12 +99,12 @@ impl Directory {
             source,
             runtime: Handle::current(),
             clients: Mutex::default(),
-            open: Mutex::default(),
+            open: Mutex::new(Open { configured: Vec::new(), named: HashMap::new(), timeouts }),
             mesh: OnceLock::new(),
             application: Mutex::default(),
             on_demand,
             on_demand_max,
-            timeouts,
+            discover: timeouts.discover,
             workers,
         }
     }
@@ -125,7 +127,7 @@ impl Directory {
         if clients.len() >= DATACENTERS_MAX {
             return Err(SdkError::Bound { what: "datacenters", max: DATACENTERS_MAX });
         }
-        let builder = ClientBuilder::clone(builder);
+        let builder = ClientBuilder::clone(builder).discover_timeout(self.discover);
         let builder = match datacenter {
             Some(datacenter) => builder.datacenter(datacenter),
             None => builder,
@@ -136,34 +138,32 @@ impl Directory {
         Ok(Some(client))
     }
 
-    /// Opens a configured upstream, in place of an earlier one of the same service. Returns its parts, one for each
-    /// worker.
-    pub(crate) fn configured(
-        &self,
-        config: &UpstreamConfig,
-        timeouts: Timeouts,
-    ) -> Result<Vec<Arc<WorkerUpstream>>, SdkError> {
-        let route = configured_route(&config.service)?;
+    /// Opens a configured upstream. It is not in the directory before [`Directory::configure`].
+    pub(crate) fn prepare(&self, config: &UpstreamConfig, timeouts: Timeouts) -> Result<Parts, SdkError> {
         let settings = Settings {
             protocol: config.protocol,
             policy: config.policy.clone(),
             start_empty: config.start_empty,
             calls: config.calls.clone(),
         };
-        let entry = self.open_upstream(&route, config.service.clone(), settings, timeouts, true)?;
-        let locals = entry.locals.clone();
-        if let Some(earlier) = self.open.lock().insert(route, entry) {
-            earlier.upstream.retire();
+        self.open_upstream(&config.service, &config.selection, None, config.label(), settings, timeouts)
+    }
+
+    /// Replaces the configured upstreams. Those of the shared port that this outdates open again on their next use.
+    pub(crate) fn configure(&self, configured: Vec<Parts>, timeouts: Timeouts) {
+        let open = &mut *self.open.lock();
+        let is_outdated = |_: &Route, parts: &mut Parts| {
+            timeouts != open.timeouts || find(&configured, &parts[0].upstream.label).is_some()
+        };
+        open.named.extract_if(is_outdated).for_each(|(_, parts)| parts[0].upstream.retire());
+        for old in open.configured.iter().filter(|old| !configured.iter().any(|new| Arc::ptr_eq(&old[0], &new[0]))) {
+            old[0].upstream.retire();
         }
-        Ok(locals)
+        (open.configured, open.timeouts) = (configured, timeouts);
     }
 
     /// Opens the local application behind the inbound port. Returns its parts, one for each worker.
-    pub(crate) fn application(
-        &self,
-        service: &ServiceConfig,
-        inbound: &InboundConfig,
-    ) -> Result<Vec<Arc<WorkerUpstream>>, SdkError> {
+    pub(crate) fn application(&self, service: &ServiceConfig, inbound: &InboundConfig) -> Result<Parts, SdkError> {
         let send_proxy_protocol = inbound.send_proxy_protocol;
         let calls = CallConfig { attempts: 1, send_proxy_protocol, ..CallConfig::default() };
         let settings = Settings { protocol: inbound.protocol, policy: Policy::RoundRobin, start_empty: true, calls };
@@ -182,56 +182,53 @@ impl Directory {
         };
         let endpoint = endpoint.with_meta(service.meta.clone());
         let _inside = self.runtime.enter();
-        let feed = CatalogFeed::new(Catalog::fixed([(&*service.name, [endpoint.clone()])]).watch(&service.name));
+        let watch = Catalog::fixed([(&*service.name, [endpoint.clone()])]).watch(&service.name);
         let snapshot = Snapshot::empty_with(&label, ejection, Clock::process()).next([endpoint], 1);
         let balancer = Balancer::new(settings.balancing(None), Arc::new(snapshot));
-        let upstream = Upstream::new(label, balancer.clone(), feed, settings, self.timeouts, self.workers);
+        let make = |settings, budget| Ok(HttpService::with(balancer.clone(), settings, budget));
+        let upstream = Upstream::new(label, watch, settings, self.open.lock().timeouts, self.workers, &make)?;
         let upstream = Arc::new(upstream.into_application());
         *self.application.lock() = Some(Arc::clone(&upstream));
-        let make = |settings, budget| Ok(HttpService::with(balancer.clone(), settings, budget));
-        (0..self.workers)
-            .map(|worker| WorkerUpstream::new(Arc::clone(&upstream), worker, &make).map(Arc::new))
-            .collect()
-    }
-
-    /// Closes a configured upstream. The shared port opens it again when it is named there.
-    pub(crate) fn close(&self, service: &str) {
-        if let Ok(route) = configured_route(service)
-            && let Some(closed) = self.open.lock().remove(&route)
-        {
-            closed.upstream.retire();
-        }
+        Ok(upstream.parts())
     }
 
     /// Returns one worker's part of the upstream for a route, and opens the upstream if needed.
     pub(crate) fn local(&self, route: &Route, worker: usize) -> Result<Arc<WorkerUpstream>, OpenError> {
-        let mut open = self.open.lock();
-        if let Some(entry) = open.get(route) {
-            return Ok(Arc::clone(&entry.locals[worker]));
+        let (mut open, label) = (self.open.lock(), label(route));
+        if let Some(parts) = open.named.get(route).or_else(|| find(&open.configured, &label)) {
+            return Ok(Arc::clone(&parts[worker]));
         }
-        let label = label(route);
-        let on_demand = open.values().filter(|open| !open.configured).count();
-        if on_demand >= self.on_demand_max {
+        if open.named.len() >= self.on_demand_max {
             return Err(OpenError::Services { max: self.on_demand_max, service: label });
         }
-        let entry = self
-            .open_upstream(route, label.clone(), self.on_demand.clone(), self.timeouts, false)
+        let (service, datacenter) = (route.service.as_str(), route.datacenter.as_deref());
+        let selection = Selection { tag: route.tag.clone(), ..Selection::default() };
+        let parts = self
+            .open_upstream(service, &selection, datacenter, label.clone(), self.on_demand.clone(), open.timeouts)
             .map_err(|error| OpenError::Watch { service: label, error })?;
-        let local = Arc::clone(&entry.locals[worker]);
-        open.insert(route.clone(), entry);
-        Ok(local)
+        Ok(Arc::clone(&open.named.entry(route.clone()).or_insert(parts)[worker]))
     }
 
     fn open_upstream(
         &self,
-        route: &Route,
+        service: &str,
+        selection: &Selection,
+        datacenter: Option<&str>,
         label: String,
         settings: Settings,
         timeouts: Timeouts,
-        configured: bool,
-    ) -> Result<OpenUpstream, SdkError> {
-        let balancing = settings.balancing(route.tag.as_deref());
-        let service = route.service.as_str();
+    ) -> Result<Parts, SdkError> {
+        let only = selection.condition(service).map_err(|reason| SdkError::Config { setting: "filter", reason })?;
+        let (balancing, service) = (settings.balancing(only), service.to_ascii_lowercase());
+        let tls = match (settings.calls.mesh, self.mesh.get()) {
+            (false, _) => None,
+            (true, Some(mesh)) => Some(mesh.calls_to(&service)?),
+            (true, None) => {
+                let reason = "needs a restart of the sidecar, and a control node".to_owned();
+                return Err(SdkError::Config { setting: "mesh", reason });
+            }
+        };
+        let service = &*selection.source(&service);
         let _inside = self.runtime.enter();
         let (watch, client) = match &self.source {
             Source::Fixed(catalog) => {
@@ -243,47 +240,31 @@ impl Directory {
                 (watch, None)
             }
             Source::Control(_) => {
-                let client = self.client(route.datacenter.as_deref())?.ok_or(SdkError::Closed)?;
+                let client = self.client(datacenter)?.ok_or(SdkError::Closed)?;
                 (client.watch(service)?, Some(client))
             }
         };
-        let balancer = watch.balancer(balancing.clone());
-        let is_tcp = settings.protocol == Protocol::Tcp;
-        let feed = CatalogFeed::new(watch);
-        let upstream = Arc::new(Upstream::new(label, balancer.clone(), feed, settings, timeouts, self.workers));
-        let tls = match (upstream.uses_mesh(), self.mesh.get()) {
-            (false, _) => None,
-            (true, Some(mesh)) => Some(mesh.calls_to(service)?),
-            (true, None) => {
-                let reason = "needs a restart of the sidecar, and a control node".to_owned();
-                return Err(SdkError::Config { setting: "mesh", reason });
+        let make = |settings: HttpSettings, budget| match (&client, &tls) {
+            (Some(client), Some(tls)) => {
+                client.http_with(service, balancing.clone(), settings.tls(tls.clone()), budget)
             }
+            (Some(client), None) => client.http_with(service, balancing.clone(), settings, budget),
+            (None, _) => Ok(HttpService::with(watch.balancer(balancing.clone()), settings, budget)),
         };
-        let make: Box<MakeService<'_>> = match &client {
-            // Rules apply to HTTP requests only.
-            Some(client) if !is_tcp => Box::new(|settings, budget| {
-                let settings = match &tls {
-                    Some(tls) => settings.tls(tls.clone()),
-                    None => settings,
-                };
-                client.http_with(service, balancing.clone(), settings, budget)
-            }),
-            _ => Box::new(|settings, budget| Ok(HttpService::with(balancer.clone(), settings, budget))),
-        };
-        let locals =
-            (0..self.workers).map(|worker| WorkerUpstream::new(Arc::clone(&upstream), worker, &*make).map(Arc::new));
-        let locals = locals.collect::<Result<_, _>>()?;
+        let upstream = Arc::new(Upstream::new(label, watch.clone(), settings, timeouts, self.workers, &make)?);
         if let Some(client) = &client {
             client.summarize(service, Arc::downgrade(&upstream) as _);
             // From here on the service is watched as long as the upstream exists, not as long as the client.
             client.forget(service);
         }
-        Ok(OpenUpstream { upstream, locals, configured })
+        Ok(upstream.parts())
     }
 
     /// All open upstreams, by name.
     pub(crate) fn upstreams(&self) -> Vec<Arc<Upstream>> {
-        let mut all: Vec<_> = self.open.lock().values().map(|open| Arc::clone(&open.upstream)).collect();
+        let open = self.open.lock();
+        let parts = open.configured.iter().chain(open.named.values());
+        let mut all: Vec<_> = parts.map(|parts| Arc::clone(&parts[0].upstream)).collect();
         all.extend(self.application.lock().clone());
         all.sort_by(|a, b| a.label.cmp(&b.label));
         all
@@ -293,11 +274,12 @@ impl Directory {
     /// names do not fill the directory.
     pub(crate) fn close_unused(&self, now: u64, idle: u64) {
         const EMPTY_IDLE: u64 = 60;
-        self.open.lock().retain(|_, open| {
-            let idle_max = if open.upstream.is_empty() { idle.min(EMPTY_IDLE) } else { idle };
-            let keep = open.configured || now.saturating_sub(open.upstream.used()) <= idle_max;
+        self.open.lock().named.retain(|_, parts| {
+            let upstream = &parts[0].upstream;
+            let idle_max = if upstream.targets().members().next().is_none() { idle.min(EMPTY_IDLE) } else { idle };
+            let keep = now.saturating_sub(upstream.used()) <= idle_max;
             if !keep {
-                open.upstream.retire();
+                upstream.retire();
             }
             keep
         });
@@ -305,9 +287,7 @@ impl Directory {
 
     /// Ends every watch and its task.
     pub(crate) async fn shutdown(&self) {
-        for (_, open) in self.open.lock().drain() {
-            open.upstream.retire();
-        }
+        self.upstreams().iter().for_each(|upstream| upstream.retire());
         let clients: Vec<Client> = self.clients.lock().drain().map(|(_, client)| client).collect();
         for client in clients {
             client.shutdown().await;
@@ -315,11 +295,8 @@ impl Directory {
     }
 }
 
-/// The route of a configured upstream: its service, without a tag or a datacenter.
-fn configured_route(service: &str) -> Result<Route, SdkError> {
-    let service =
-        ServiceName::parse(service).map_err(|source| SdkError::Name { doing: "reading an upstream", source })?.folded();
-    Ok(Route { service, tag: None, datacenter: None })
+fn find<'a>(upstreams: &'a [Parts], label: &str) -> Option<&'a Parts> {
+    upstreams.iter().find(|parts| parts[0].upstream.label.eq_ignore_ascii_case(label))
 }
 
 fn label(route: &Route) -> String {

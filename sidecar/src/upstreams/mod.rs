@@ -1,5 +1,6 @@
 //! The services that the sidecar calls, each with its catalog and its balancer.
 
-pub(crate) mod catalog_feed;
 pub(crate) mod directory;
+pub(crate) mod targets;
+pub(crate) mod tunnels;
 pub(crate) mod upstream;

@@ -6,25 +6,26 @@
 
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
-use callboard::balance::{self, Balancer, BalancerSettings, SlowStart, hash};
+use callboard::balance::{self, BalancerSettings, EndpointFilter, PickRequest, SlowStart, hash};
 use callboard::call::{
-    BreakerSettings, CallStats, CallTotals, HedgeSettings, HttpService, HttpSettings, LimitSettings, ResponseBody,
-    RetryBudget, RetryPolicy,
+    BreakerSettings, CallTotals, HedgeSettings, HttpService, HttpSettings, LimitSettings, ResponseBody, RetryBudget,
+    RetryPolicy, RulesState,
 };
-use callboard::catalog::Snapshot;
-use callboard::endpoint::Health;
+use callboard::catalog::Member;
+use callboard::connect::Connector;
 use callboard::http::{PoolSettings, Protocol as PoolProtocol};
+use callboard::watch::Watch;
 use callboard_proto::api::traffic::Durations;
 use http::Request;
+use parking_lot::RwLock;
 
-use super::catalog_feed::CatalogFeed;
+use super::targets::Targets;
 use crate::config::{CallConfig, Hash, HashBy, Policy, Protocol, ProxyProtocol, Timeouts};
-use crate::forward::failure::Failure;
 use crate::forward::request_body::RequestBody;
-use crate::telemetry::metrics::{self, Counters, InstanceView, UpstreamView};
+use crate::telemetry::metrics::{self, Counters, UpstreamView};
 
 /// The body of an instance's response.
 pub(crate) type UpstreamBody = ResponseBody<RequestBody>;
@@ -43,8 +44,8 @@ pub(crate) struct Settings {
 }
 
 impl Settings {
-    /// Converts the settings to those of the SDK's balancer. With `tag` only instances that have it are called.
-    pub(crate) fn balancing(&self, tag: Option<&str>) -> BalancerSettings {
+    /// Converts the settings to those of the SDK's balancer. `only` selects the instances.
+    pub(crate) fn balancing(&self, only: Option<EndpointFilter>) -> BalancerSettings {
         let policy = sdk_policy(&self.policy);
         let policy = match self.calls.load_max {
             Some(share) => policy.bounded(share),
@@ -57,15 +58,8 @@ impl Settings {
         if let Some(window) = self.calls.slow_start {
             settings = settings.slow_start(SlowStart { window, ..SlowStart::default() });
         }
-        match tag {
-            None => settings,
-            Some(tag) => {
-                let wanted = tag.to_owned();
-                settings.only(&format!("tag {tag}"), move |endpoint| {
-                    endpoint.tags().iter().any(|given| given.eq_ignore_ascii_case(&wanted))
-                })
-            }
-        }
+        settings.only = only;
+        settings
     }
 
     /// Converts the settings to those of the SDK's calls.
@@ -75,7 +69,10 @@ impl Settings {
             pool: PoolSettings {
                 protocol,
                 connect_timeout: timeouts.connect,
-                idle_timeout: POOL_IDLE,
+                idle_timeout: calls
+                    .idle_timeout
+                    .filter(|time| !time.is_zero())
+                    .map_or(POOL_IDLE, |time| time.min(POOL_IDLE)),
                 ..PoolSettings::default()
             },
             response_timeout: Some(timeouts.response_header),
@@ -106,54 +103,70 @@ pub(crate) type MakeService<'a> =
 pub(crate) struct Upstream {
     /// The service's name in messages and metrics, with tag and datacenter if given.
     pub(crate) label: String,
-    /// Selects instances.
-    pub(crate) balancer: Balancer,
+    /// Opens TCP connections to instances.
+    pub(crate) connector: Connector,
     /// Time limits.
     pub(crate) timeouts: Timeouts,
     is_application: bool,
     settings: Settings,
-    feed: CatalogFeed,
-    budget: Arc<RetryBudget>,
+    /// Keeps the service watched.
+    watch: Watch,
     counters: Arc<[Counters]>,
-    /// The SDK's statistics, one for each protocol of each worker.
-    calls: Mutex<Vec<Arc<CallStats>>>,
+    /// For each worker, the clients for HTTP/1.1 and HTTP/2. There is at least one worker.
+    services: Vec<[HttpService<RequestBody>; 2]>,
     used: AtomicU64,
-    discovered: AtomicBool,
     retired: AtomicBool,
 }
 
 impl Upstream {
-    /// Combines a balancer with the source of its updates.
+    /// Makes the clients of all workers for a watched service.
     pub(crate) fn new(
         label: String,
-        balancer: Balancer,
-        feed: CatalogFeed,
+        watch: Watch,
         settings: Settings,
         timeouts: Timeouts,
         workers: usize,
-    ) -> Upstream {
+        make: &MakeService<'_>,
+    ) -> Result<Upstream, callboard::Error> {
         let calls = &settings.calls;
         let timeouts = Timeouts {
             connect: calls.connect_timeout.unwrap_or(timeouts.connect),
             response_header: calls.response_timeout.unwrap_or(timeouts.response_header),
             per_try: calls.try_timeout.or(timeouts.per_try),
+            tunnel_idle: calls.idle_timeout.unwrap_or(timeouts.tunnel_idle),
+            keepalive: calls.keepalive.unwrap_or(timeouts.keepalive),
+            removed_grace: calls.removed_grace.unwrap_or(timeouts.removed_grace),
             ..timeouts
         };
-        let budget = RetryBudget::new(f64::from(calls.retry_share) / 100.0, calls.retries_per_second);
-        Upstream {
+        let budget = Arc::new(RetryBudget::new(f64::from(calls.retry_share) / 100.0, calls.retries_per_second));
+        let service = |protocol| make(settings.calling(protocol, &timeouts), Arc::clone(&budget));
+        let services = (0..workers.max(1)).map(|_| Ok([service(PoolProtocol::Http1)?, service(PoolProtocol::Http2)?]));
+        let services: Vec<_> = services.collect::<Result<_, callboard::Error>>()?;
+        Ok(Upstream {
             label,
-            balancer,
+            connector: services[0][0].connector(),
             timeouts,
             is_application: false,
             settings,
-            feed,
-            budget: Arc::new(budget),
-            counters: (0..workers).map(|_| Counters::default()).collect(),
-            calls: Mutex::default(),
+            watch,
+            counters: services.iter().map(|_| Counters::default()).collect(),
+            services,
             used: AtomicU64::new(0),
-            discovered: AtomicBool::new(false),
             retired: AtomicBool::new(false),
-        }
+        })
+    }
+
+    /// Creates a part for each worker.
+    pub(crate) fn parts(self: &Arc<Upstream>) -> Vec<Arc<WorkerUpstream>> {
+        let part = |worker| WorkerUpstream {
+            upstream: Arc::clone(self),
+            worker,
+            port: OnceLock::new(),
+            targets_seen: AtomicU64::new(u64::MAX),
+            is_http2: AtomicBool::new(false),
+            knows_protocol: AtomicBool::new(self.settings.protocol != Protocol::Auto),
+        };
+        (0..self.services.len()).map(part).map(Arc::new).collect()
     }
 
     /// Returns whether instances are called over mutual TLS with certificates of the registry's CA.
@@ -186,81 +199,44 @@ impl Upstream {
         self.settings.calls.send_proxy_protocol
     }
 
-    /// Waits until the catalog has reported the service, at most for `timeouts.discover`.
-    async fn wait_until_discovered(&self) {
-        if self.discovered.load(Relaxed) {
-            return;
-        }
-        if self.balancer.snapshot().generation() == 0 {
-            // After the timeout the pick fails with the more helpful error: no endpoint known, index 0.
-            let _ = tokio::time::timeout(self.timeouts.discover, self.feed.first(&self.balancer)).await;
-        }
-        if self.balancer.snapshot().generation() > 0 {
-            self.discovered.store(true, Relaxed);
-        }
-    }
-
-    /// Returns whether the catalog has reported the service.
-    pub(crate) fn is_discovered(&self) -> bool {
-        self.discovered.load(Relaxed)
+    /// Returns the instances that the selection and the rules lead to.
+    pub(crate) fn targets(&self) -> Targets {
+        let service = &self.services[0][0];
+        Targets::new(!matches!(service.rules(), Some(RulesState::Unknown)), service.targets())
     }
 
     /// The reason why this upstream is not ready, if it is not.
     pub(crate) fn unready(&self) -> Option<String> {
-        let snapshot = self.balancer.snapshot();
-        (!self.settings.start_empty && snapshot.eligible_len() == 0).then(|| {
-            let known = snapshot.members().len();
-            format!("upstream {}: no healthy instance ({known} known, index {})", self.label, snapshot.index())
-        })
+        if self.settings.start_empty {
+            return None;
+        }
+        let (targets, label) = (self.targets(), &self.label);
+        if targets.active().any(|member| is_healthy(member)) {
+            return (!targets.is_known).then(|| format!("upstream {label}: waiting for the registry's rules"));
+        }
+        let (known, index) = (targets.members().count(), targets.index());
+        let cause = self.watch.error().map(|error| format!(": {error}")).unwrap_or_default();
+        Some(format!("upstream {label}: no healthy instance ({known} known, index {index}){cause}"))
     }
 
     /// The values for `/metrics`.
     pub(crate) fn view(&self) -> UpstreamView {
-        let snapshot = self.balancer.snapshot();
-        let healthy = u64::from(snapshot.eligible_len());
+        let targets = self.targets();
+        let (instances, healthy) = (targets.instances(), targets.members().filter(|(.., it)| is_healthy(it)).count());
+        // The SDK may count the calls of one service together.
+        let mut calls: Vec<_> = self.services.iter().flatten().map(HttpService::stats).collect();
+        calls.dedup_by(|a, b| Arc::ptr_eq(a, b));
         UpstreamView {
             service: self.label.clone(),
             counters: Arc::clone(&self.counters),
-            healthy,
-            unhealthy: snapshot.members().len() as u64 - healthy,
-            aside: snapshot.ejected_len() as u64,
-            ejections: snapshot.ejections().ejections(),
-            instances: self.instances(),
-            calls: self
-                .calls
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .iter()
-                .map(|calls| calls.counts())
-                .collect(),
-            age: self.feed.age().unwrap_or_else(|| self.balancer.age()),
+            healthy: healthy as u64,
+            unhealthy: (instances.len() - healthy) as u64,
+            aside: instances.iter().filter(|instance| instance.ejected).count() as u64,
+            ejections: targets.snapshots().map(|snapshot| snapshot.ejections().ejections()).sum(),
+            instances,
+            calls: calls.iter().map(|calls| calls.counts()).collect(),
+            age: self.watch.age().unwrap_or_else(|| self.connector.balancer().age()),
         }
-    }
-
-    /// Describes every instance.
-    pub(crate) fn instances(&self) -> Vec<InstanceView> {
-        let snapshot = self.balancer.snapshot();
-        let now = snapshot.ejections().clock().coarse();
-        let instances = snapshot.members().iter().map(|member| {
-            let (stats, endpoint) = (member.stats(), member.endpoint());
-            InstanceView {
-                id: endpoint.id().to_owned(),
-                address: endpoint.authority().to_owned(),
-                health: match endpoint.health() {
-                    Health::Passing => "passing",
-                    Health::Warning => "warning",
-                    Health::Critical => "critical",
-                },
-                ejected: stats.is_ejected(now),
-                failures_in_row: stats.failures_in_row(),
-                in_flight: stats.in_flight(),
-                requests: stats.calls(),
-                failures: stats.failures(),
-                unanswered: stats.unanswered(),
-                latency_ms: f64::from(stats.latency().average()) / 1e3,
-            }
-        });
-        instances.collect()
     }
 
     /// Records a use at a time of the caller's clock.
@@ -286,11 +262,6 @@ impl Upstream {
         self.retired.load(Relaxed)
     }
 
-    /// Returns whether no instance is listed under the name.
-    pub(crate) fn is_empty(&self) -> bool {
-        self.balancer.snapshot().members().is_empty()
-    }
-
     /// Returns the hash for a policy that needs one.
     pub(crate) fn hash_of<B>(&self, request: &Request<B>, client: IpAddr) -> Option<u64> {
         let Policy::Hash(_, by) = &self.settings.policy else { return None };
@@ -301,16 +272,19 @@ impl Upstream {
         }
     }
 
-    /// Returns the hash for a raw connection, of which only the client address is known.
-    pub(crate) fn hash_of_client(&self, client: IpAddr) -> Option<u64> {
-        matches!(&self.settings.policy, Policy::Hash(..)).then(|| source_hash(client))
+    /// Returns what the balancer is asked for a raw connection, of which only the client address is known.
+    pub(crate) fn pick_for(&self, client: IpAddr) -> PickRequest<'static> {
+        match self.settings.policy {
+            Policy::Hash(..) => PickRequest::hash(source_hash(client)),
+            _ => PickRequest::any(),
+        }
     }
 }
 
 impl CallTotals for Upstream {
     fn without_endpoint(&self) -> u64 {
-        // The SDK counts HTTP requests itself.
-        if self.is_tcp() { metrics::failures(&self.counters, Failure::NoEndpoint) } else { 0 }
+        // The SDK counts these itself.
+        0
     }
 
     fn durations(&self) -> Durations {
@@ -340,11 +314,8 @@ pub(crate) fn sdk_policy(policy: &Policy) -> balance::Policy {
     }
 }
 
-/// Returns whether every instance declares HTTP/2. An instance that does not could not read the request.
-fn all_speak_http2(snapshot: &Snapshot) -> bool {
-    let says = |value: &String| matches!(value.as_str(), "h2" | "http2" | "h2c" | "grpc");
-    !snapshot.members().is_empty()
-        && snapshot.members().iter().all(|member| member.endpoint().meta().get("protocol").is_some_and(says))
+fn is_healthy(member: &Member) -> bool {
+    member.endpoint().weight_effective() > 0
 }
 
 /// One worker's part of an upstream.
@@ -352,13 +323,13 @@ pub(crate) struct WorkerUpstream {
     /// The shared part.
     pub(crate) upstream: Arc<Upstream>,
     worker: usize,
-    http1: HttpService<RequestBody>,
-    http2: HttpService<RequestBody>,
-    /// The generation of the snapshot that `is_http2` was derived from.
-    protocol_generation: AtomicU64,
+    /// The target of its port, which a reload may replace.
+    port: OnceLock<Weak<RwLock<Arc<WorkerUpstream>>>>,
+    /// A hash of the targets that `is_http2` was derived from.
+    targets_seen: AtomicU64,
     is_http2: AtomicBool,
-    /// Whether the service and its rules are known.
-    has_rules: AtomicBool,
+    /// Whether the protocol is set, or the instances that decide it are known.
+    knows_protocol: AtomicBool,
 }
 
 /// Idle connections are closed earlier than most servers would close them: usually after 60 s or more. The SDK's
@@ -366,49 +337,31 @@ pub(crate) struct WorkerUpstream {
 const POOL_IDLE: Duration = Duration::from_secs(20);
 
 impl WorkerUpstream {
-    /// Creates the part of worker number `worker`.
-    pub(crate) fn new(
-        upstream: Arc<Upstream>,
-        worker: usize,
-        make: &MakeService<'_>,
-    ) -> Result<WorkerUpstream, callboard::Error> {
-        let service =
-            |protocol| make(upstream.settings.calling(protocol, &upstream.timeouts), Arc::clone(&upstream.budget));
-        let (http1, http2) = (service(PoolProtocol::Http1)?, service(PoolProtocol::Http2)?);
-        let mut calls = upstream.calls.lock().unwrap_or_else(PoisonError::into_inner);
-        for stats in [&http1, &http2].map(HttpService::stats) {
-            // The SDK may count the calls of one service together.
-            if !calls.iter().any(|known| Arc::ptr_eq(known, stats)) {
-                calls.push(Arc::clone(stats));
-            }
-        }
-        drop(calls);
-        Ok(WorkerUpstream {
-            upstream,
-            worker,
-            http1,
-            http2,
-            protocol_generation: AtomicU64::new(u64::MAX),
-            is_http2: AtomicBool::new(false),
-            has_rules: AtomicBool::new(false),
-        })
+    /// Notes the port that leads here.
+    pub(crate) fn attach(&self, port: &Arc<RwLock<Arc<WorkerUpstream>>>) {
+        self.port.get_or_init(|| Arc::downgrade(port));
     }
 
-    /// Waits until the catalog has reported the service and the rules for it, at most for `timeouts.discover`.
+    /// Returns the upstream that the port leads to now; this one if it has no port.
+    pub(super) fn current(&self) -> Arc<Upstream> {
+        match self.port.get().and_then(Weak::upgrade) {
+            Some(port) => Arc::clone(&port.read().upstream),
+            None => Arc::clone(&self.upstream),
+        }
+    }
+
+    /// Waits for the instances if their metadata selects the protocol. Otherwise the SDK's call waits for them.
     #[inline]
-    pub(crate) async fn wait_until_discovered(&self) {
-        if !self.has_rules.load(Relaxed) {
-            Box::pin(self.discover()).await;
+    pub(crate) async fn wait_for_protocol(&self) {
+        if !self.knows_protocol.load(Relaxed) {
+            self.knows_protocol.store(Box::pin(self.discover()).await, Relaxed);
         }
     }
 
-    async fn discover(&self) {
-        self.upstream.wait_until_discovered().await;
-        let timeout = self.upstream.timeouts.discover;
-        // After the timeout calls go to the service itself until the rules are known.
-        let known = self.http1.rules_known(timeout).await && self.http2.rules_known(timeout).await;
-        let discovered = self.upstream.discovered.load(Relaxed);
-        self.has_rules.store(known && discovered, Relaxed);
+    /// Waits for the instances and the rules, at most for `timeouts.discover`. Returns whether the instances are known.
+    pub(crate) async fn discover(&self) -> bool {
+        let [service, _] = &self.upstream.services[self.worker];
+        tokio::join!(service.balancer().ready(), service.rules_known(self.upstream.timeouts.discover)).0
     }
 
     /// The counters that only this worker writes.
@@ -426,24 +379,27 @@ impl WorkerUpstream {
             Protocol::Http1 | Protocol::Tcp => false,
             Protocol::Auto => !upgrades && self.prefers_http2(),
         };
-        if is_http2 { (&self.http2, true) } else { (&self.http1, false) }
+        (&self.upstream.services[self.worker][usize::from(is_http2)], is_http2)
     }
 
-    /// Whether the instances' metadata selects HTTP/2; recomputed when the snapshot has changed.
+    /// Whether the instances' metadata selects HTTP/2; recomputed when the targets or their snapshots have changed.
     fn prefers_http2(&self) -> bool {
-        let snapshot = self.upstream.balancer.snapshot();
-        if self.protocol_generation.load(Relaxed) != snapshot.generation() {
-            self.is_http2.store(all_speak_http2(&snapshot), Relaxed);
-            self.protocol_generation.store(snapshot.generation(), Relaxed);
+        let mut seen = 0;
+        self.upstream.services[self.worker][0].visit_active(|balancer| {
+            let (snapshot, only) = (balancer.snapshot(), balancer.settings().only.as_ref());
+            let selection = only.map_or(0, |only| hash::key(only.name().as_bytes()));
+            let target = hash::key(snapshot.service().as_bytes()) ^ selection ^ snapshot.generation();
+            seen = hash::key(&u64::to_le_bytes(seen ^ target));
+        });
+        if self.targets_seen.load(Relaxed) != seen {
+            self.is_http2.store(self.upstream.targets().speak_http2(), Relaxed);
+            self.targets_seen.store(seen, Relaxed);
         }
         self.is_http2.load(Relaxed)
     }
 
-    /// Closes connections to removed instances.
+    /// Closes unused HTTP connections to removed instances.
     pub(crate) fn close_stale_connections(&self) {
-        let snapshot = self.upstream.balancer.snapshot();
-        let keys: std::collections::HashSet<_> = snapshot.members().iter().map(|member| member.stats().key()).collect();
-        self.http1.pool().retain(|key| keys.contains(key));
-        self.http2.pool().retain(|key| keys.contains(key));
+        self.upstream.services[self.worker].iter().for_each(HttpService::close_stale_connections);
     }
 }

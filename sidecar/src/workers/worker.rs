@@ -13,6 +13,7 @@ use crate::clients::connection::{ConnectionState, ConnectionTracker};
 use crate::config::Timeouts;
 use crate::telemetry::access_log::AccessLog;
 use crate::telemetry::metrics::WorkerCounters;
+use crate::upstreams::tunnels::Tunnels;
 
 /// The steps of a shutdown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -35,6 +36,8 @@ pub(crate) struct Worker {
     pub(crate) counters: Arc<WorkerCounters>,
     /// Its client connections.
     pub(crate) connections: ConnectionTracker,
+    /// Its TCP connections and tunnels.
+    pub(crate) tunnels: Tunnels,
     /// Its tasks: connections and tunnels.
     pub(crate) tasks: TaskTracker,
     /// Sweeps since the start, used as a coarse clock.
@@ -76,6 +79,7 @@ impl Worker {
         Worker {
             counters: Arc::default(),
             connections: ConnectionTracker::new(timeouts.request_header, timeouts.idle),
+            tunnels: Tunnels::default(),
             tasks: TaskTracker::new(),
             ticks: AtomicU64::new(0),
             permits,

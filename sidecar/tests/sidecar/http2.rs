@@ -4,6 +4,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
+use std::time::Duration;
 
 use crate::common::{Sidecar, ask, config, endpoint, get, status, upstream};
 use bytes::Bytes;
@@ -211,4 +212,29 @@ async fn a_grpc_client_reads_the_failure_in_its_own_form() {
         assert!(head.contains(part), "{part}: {head}");
     }
     sidecar.end().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_quiet_grpc_stream_has_no_limit_but_its_own() {
+    let instance = instance(100, |_, _, _, mut respond| {
+        tokio::spawn(async move {
+            let head = Response::builder().header("content-type", "application/grpc").body(()).unwrap();
+            let mut send = respond.send_response(head, false).unwrap();
+            tokio::time::sleep(Duration::from_millis(1_500)).await;
+            // Fails where the sidecar has ended the stream.
+            let _ = send.send_data("late".into(), true);
+        });
+    })
+    .await;
+    for limit in [None, Some(Duration::from_millis(50))] {
+        let mut config = config(vec!["web=0,protocol=grpc".parse().unwrap()]);
+        config.timeouts.stream_idle = Duration::from_millis(50);
+        config.timeouts.grpc_idle = limit.unwrap_or(config.timeouts.grpc_idle);
+        let catalog = Catalog::fixed([("web", [endpoint("web-1", instance.address)])]);
+        let sidecar = Sidecar::start(config, Source::Fixed(catalog)).await;
+        let mut client = crate::common::Raw::connect(sidecar.port("web")).await;
+        client.write("GET / HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n").await;
+        assert_eq!(client.rest().await.contains("late"), limit.is_none());
+        sidecar.end().await.unwrap();
+    }
 }

@@ -14,6 +14,8 @@ use tokio::sync::mpsc;
 
 /// Time between two checks of the file.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// How long a changed file must stay the same before it is read.
+const UNCHANGED_FOR: Duration = Duration::from_millis(200);
 
 /// Starts to follow the settings; the receiver gets each new version.
 pub(crate) fn follow(flags: Flags) -> anyhow::Result<mpsc::Receiver<Config>> {
@@ -30,6 +32,11 @@ pub(crate) fn follow(flags: Flags) -> anyhow::Result<mpsc::Receiver<Config>> {
                     let now = flags.config.as_deref().map(version);
                     // A file that is being replaced may be absent for a moment.
                     if now == seen || now == Some(None) {
+                        continue;
+                    }
+                    // The first part of a file that is still being written may be valid by itself.
+                    tokio::time::sleep(UNCHANGED_FOR).await;
+                    if flags.config.as_deref().map(version) != now {
                         continue;
                     }
                 }

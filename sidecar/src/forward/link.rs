@@ -1,0 +1,125 @@
+//! One side of a tunnel: a plain socket, or any other stream, such as one with TLS or one of HTTP/2.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use callboard::http::Stream;
+use hyper::upgrade::Upgraded;
+use hyper_util::rt::TokioIo;
+use socket2::{SockRef, TcpKeepalive};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
+
+use crate::clients::client_io::{ClientIo, ClientStream};
+use crate::ports::socket::Socket;
+
+/// The time between unanswered keepalive probes. Linux gives up after nine.
+const PROBE_EVERY: Duration = Duration::from_secs(10);
+
+/// A connection, and the bytes that were read from it already.
+pub(crate) struct Link {
+    pub(super) transport: Transport,
+    pub(super) ahead: Bytes,
+}
+
+pub(super) enum Transport {
+    Plain(Socket),
+    Layered(Box<dyn Duplex>),
+}
+
+/// Both directions of a connection.
+pub(super) trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {
+    /// Returns the TCP connection that carries only this stream, if there is one.
+    fn socket(&self) -> Option<&TcpStream>;
+}
+
+impl Duplex for Socket {
+    fn socket(&self) -> Option<&TcpStream> {
+        match self {
+            Socket::Tcp(socket) => Some(socket),
+            Socket::Unix(_) => None,
+        }
+    }
+}
+
+impl Duplex for Stream {
+    fn socket(&self) -> Option<&TcpStream> {
+        match self {
+            Stream::Tcp(socket) => Some(socket),
+            Stream::Tls(stream) => Some(stream.get_ref().0),
+            Stream::Unix(_) | Stream::Memory(_) => None,
+        }
+    }
+}
+
+impl Duplex for callboard::mesh::MeshStream {
+    fn socket(&self) -> Option<&TcpStream> {
+        Some(self.tcp())
+    }
+}
+
+impl Duplex for TokioIo<Upgraded> {
+    fn socket(&self) -> Option<&TcpStream> {
+        None
+    }
+}
+
+impl Link {
+    /// Takes a connection that a port has accepted.
+    pub(crate) fn accepted(stream: ClientStream, ahead: Bytes) -> Link {
+        let transport = match stream {
+            ClientStream::Plain(socket) => Transport::Plain(socket),
+            ClientStream::Mesh(stream) => Transport::Layered(Box::new(stream)),
+        };
+        Link { transport, ahead }
+    }
+
+    /// Takes a connection that the SDK has opened.
+    pub(crate) fn opened(stream: Stream, ahead: Bytes) -> Link {
+        let transport = match stream {
+            Stream::Tcp(socket) => Transport::Plain(Socket::Tcp(socket)),
+            Stream::Unix(socket) => Transport::Plain(Socket::Unix(socket)),
+            other => Transport::Layered(Box::new(other)),
+        };
+        Link { transport, ahead }
+    }
+
+    /// Takes a connection of either side that has switched protocols.
+    pub(crate) fn upgraded(upgraded: Upgraded) -> Link {
+        match upgraded.downcast::<ClientIo>().map_err(Upgraded::downcast::<TokioIo<Stream>>) {
+            Ok(parts) => {
+                let (stream, ahead) = parts.io.into_stream(parts.read_buf);
+                Link::accepted(stream, ahead)
+            }
+            Err(Ok(parts)) => Link::opened(parts.io.into_inner(), parts.read_buf),
+            Err(Err(other)) => {
+                Link { transport: Transport::Layered(Box::new(TokioIo::new(other))), ahead: Bytes::new() }
+            }
+        }
+    }
+
+    pub(super) fn stream(&mut self) -> &mut dyn Duplex {
+        match &mut self.transport {
+            Transport::Plain(socket) => socket,
+            Transport::Layered(stream) => &mut **stream,
+        }
+    }
+
+    /// Sends TCP keepalive probes after an idle time; none if that is zero.
+    pub(super) fn keep_alive(&mut self, idle: Duration) {
+        let probes = TcpKeepalive::new().with_time(idle).with_interval(idle.min(PROBE_EVERY));
+        if let Some(socket) = self.stream().socket().filter(|_| !idle.is_zero())
+            && let Err(error) = SockRef::from(socket).set_tcp_keepalive(&probes)
+        {
+            tracing::warn!(%error, "could not enable TCP keepalive; continuing without it");
+        }
+    }
+
+    /// Makes closing send a reset, so that it does not look like the end of the data. Only TCP has a reset.
+    pub(super) fn reset_on_close(&mut self) {
+        if let Some(socket) = self.stream().socket() {
+            // Fails only for a socket that is closed already.
+            let _ = socket.set_zero_linger();
+        }
+    }
+}
