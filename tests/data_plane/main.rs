@@ -7,6 +7,7 @@
 //! | `sidecar`, `replacement` | applications with a sidecar; sidecars that are replaced under load |
 //! | `local_application`, `rate_limits` | checks, signals and rate limits of the application beside a sidecar |
 //! | `certificate_files` | TLS files that are replaced |
+//! | `upstreams` | the sidecar's upstreams: selection, rules, long connections, reloads |
 //! | `failover` | both with three servers whose leader is killed |
 //! | `cold_start` | clients that start while the registry is unreachable |
 //! | `presence`, `chaos` | killed processes; faults in sequence under constant load |
@@ -23,3 +24,4 @@ mod presence;
 mod rate_limits;
 mod replacement;
 mod sidecar;
+mod upstreams;

@@ -1,0 +1,8 @@
+//! The sidecar's upstreams: which instances they call, how long their connections last, and how they are reloaded.
+
+mod connections;
+mod redis;
+mod reload;
+mod rules;
+mod selection;
+mod stage;
