@@ -32,7 +32,7 @@ pub(crate) struct AttemptLog<'a> {
     pub(super) tried: Vec<EndpointKey>,
     failed: Vec<Attempt>,
     /// Why the last attempt failed.
-    pub(super) reason: Reason,
+    reason: Reason,
     /// Whether the budget refused another attempt.
     budget_spent: bool,
 }
@@ -90,6 +90,11 @@ impl<'a> AttemptLog<'a> {
     /// Returns whether another attempt at an endpoint that was not tried yet is allowed, apart from the budget.
     pub(super) fn allows_another(&self) -> bool {
         may_try_another(self.plan.retry.attempts(), self.count, if self.for_connections { 0 } else { self.unsent })
+    }
+
+    /// Returns whether an endpoint was at a limit or shed the request, so that a second round would add to its load.
+    pub(super) fn met_overload(&self) -> bool {
+        self.failed.iter().any(|attempt| attempt.reason == Reason::Overloaded)
     }
 
     /// Charges the retry budget for another attempt; false when it is exhausted.

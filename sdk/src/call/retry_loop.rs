@@ -95,7 +95,7 @@ impl<B: RequestBody, T: Transport<B>> RetryLoop<'_, B, T> {
         self.passed_over = false;
         let picked = match self.pick_or_take_refusing() {
             Some(picked) => picked,
-            None if is_retry && self.log.reason != Reason::Overloaded => self.pick_tried().await?,
+            None if is_retry && !self.log.met_overload() => self.pick_tried().await?,
             None => return None,
         };
         if is_retry {

@@ -74,7 +74,7 @@ mod through_reqwest {
         let response = client(&[first.0, second.0]).post("http://users/").body("pay").send().await.unwrap();
         assert!(response.status() == 503 && !response.headers().contains_key(UNDELIVERED), "{response:?}");
         assert_eq!(response.text().await.unwrap(), "refused");
-        assert_eq!((first.1.counts().1, second.1.counts().1), (2, 2), "two rounds");
+        assert_eq!((first.1.counts().1, second.1.counts().1), (1, 1));
     }
 
     #[tokio::test]
