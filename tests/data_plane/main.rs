@@ -8,6 +8,7 @@
 //! | `local_application`, `rate_limits` | checks, signals and rate limits of the application beside a sidecar |
 //! | `certificate_files` | TLS files that are replaced |
 //! | `upstreams` | the sidecar's upstreams: selection, rules, long connections, reloads |
+//! | `matrix` | each way to call with each feature |
 //! | `failover` | both with three servers whose leader is killed |
 //! | `cold_start` | clients that start while the registry is unreachable |
 //! | `presence`, `chaos` | killed processes; faults in sequence under constant load |
@@ -20,6 +21,7 @@ mod contract;
 mod examples;
 mod failover;
 mod local_application;
+mod matrix;
 mod presence;
 mod rate_limits;
 mod replacement;

@@ -19,6 +19,7 @@ mod page;
 mod patroni;
 mod patterns;
 mod proxied;
+mod quiet_stream;
 mod rust;
 mod schemathesis;
 mod spring;

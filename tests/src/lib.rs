@@ -49,6 +49,7 @@ pub mod port;
 pub mod process;
 pub mod seed;
 pub mod servers;
+pub mod silent_host;
 pub mod tls;
 pub mod usage;
 pub mod wait;

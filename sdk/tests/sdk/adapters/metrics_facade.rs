@@ -9,8 +9,8 @@ use bytes::Bytes;
 use callboard::balance::{PickRequest, Policy};
 use callboard::endpoint::{Health, Outcome};
 use callboard::metrics::{
-    ABANDONED, CALLS, CALLS_FAILED, EJECTIONS, ENDPOINTS, HEDGES, IN_FLIGHT, OUTCOMES_FAILED, PICKS, RETRIES, Reporter,
-    SNAPSHOT_AGE, TRIES_FAILED,
+    ABANDONED, CALL_DURATION, CALLS, CALLS_FAILED, EJECTIONS, ENDPOINTS, HEDGES, IN_FLIGHT, OUTCOMES_FAILED, PICKS,
+    RESPONSES, RETRIES, Reporter, SNAPSHOT_AGE, TRIES_FAILED,
 };
 use callboard::tower::HttpService;
 use http::Request;
@@ -54,9 +54,34 @@ impl Recorder for Recorded {
         Gauge::from_arc(self.cell(key))
     }
 
-    fn register_histogram(&self, _: &Key, _: &Metadata<'_>) -> Histogram {
-        Histogram::noop()
+    fn register_histogram(&self, key: &Key, _: &Metadata<'_>) -> Histogram {
+        Histogram::from_arc(Arc::new(Samples(self.cell(key))))
     }
+}
+
+/// Counts the samples of a histogram.
+struct Samples(Arc<AtomicU64>);
+
+impl metrics::HistogramFn for Samples {
+    fn record(&self, seconds: f64) {
+        assert!((0.0..600.0).contains(&seconds));
+        self.0.fetch_add(1, SeqCst);
+    }
+}
+
+#[tokio::test]
+async fn calls_through_an_adapter_have_a_duration_and_a_status_class() {
+    let (recorded, registry) = (Recorded::default(), Registry::start());
+    let _recorder = metrics::set_default_local_recorder(&recorded);
+    registry.add("users", "users-1", echo().await.0.port());
+    let client = registry.client().unwrap();
+    let balance = callboard::reqwest::Balance::new(&client);
+    let web = reqwest_middleware::ClientBuilder::new(reqwest::Client::new()).with(balance).build();
+    web.get("http://users/").send().await.unwrap();
+    Reporter::new().report_calls(client.calls());
+    let labels = format!("service=users,policy={}", Policy::default().name());
+    assert_eq!([CALLS, CALL_DURATION].map(|name| recorded.count(name, &labels)), [1, 1]);
+    assert_eq!(["2xx", "5xx"].map(|class| recorded.count(RESPONSES, &format!("{labels},class={class}"))), [1, 0]);
 }
 
 #[tokio::test]

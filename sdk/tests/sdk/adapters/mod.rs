@@ -4,6 +4,7 @@
 #[cfg(feature = "axum")]
 mod axum_server;
 mod backend;
+mod combined;
 mod connect;
 mod first_call;
 #[cfg(feature = "hyper")]

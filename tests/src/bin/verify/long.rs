@@ -38,7 +38,9 @@ pub(crate) const STEPS: &[Step] = &[
         soak("data_plane", "chaos::", &[("CALLBOARD_CHAOS", "10m")])
     }),
     Step::new("console", "every action in a large fleet, and the figures", || soak("console", "::long_", &[])),
-    Step::new("clients", "Ansible, consul-client and py-consul's suite", || soak("interop", "::long_", &[])),
+    Step::new("clients", "Ansible, consul-client, py-consul's suite and a quiet gRPC stream", || {
+        soak("interop", "::long_", &[])
+    }),
     Step::new("packages", "the packages in a fresh Debian; needs root and debootstrap", packages),
     Step::new("seeds", "10,000 simulated clusters", || simulate(&["--", "--seeds", "10000"])),
     Step::new("bugs", "the simulator finds eight known bugs", || {

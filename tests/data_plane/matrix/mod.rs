@@ -1,0 +1,273 @@
+//! Each way to call with each feature. A test is a row of the table in the SDK's guide, and runs its cells at once.
+
+mod front;
+mod instance;
+
+use std::sync::atomic::Ordering::SeqCst;
+use std::time::Duration;
+
+use callboard_tests::node::Node;
+use callboard_tests::port::free_port;
+use callboard_tests::silent_host::SilentHost;
+use serde_json::{Value, json};
+use tower::BoxError;
+
+use self::front::{Caller, Front, LIMIT, Options};
+
+const GUIDE: &str = include_str!("../../../sdk/docs/guide.md");
+
+/// A front with a service of its own.
+struct Cell<'a> {
+    front: Front,
+    node: &'a callboard_tests::http::Http,
+}
+
+impl Cell<'_> {
+    /// Registers an instance. Its name is also its tag and its zone. `suffix` selects another service.
+    fn register(&self, suffix: &str, name: &str, port: u16) {
+        let service = self.front.service() + suffix;
+        let instance = json!({"ID": format!("{service}-{name}"), "Name": service, "Address": "127.0.0.1", "Port": port,
+            "Tags": [name], "Meta": {"zone": name}, "Connect": {"Native": name == "tls"}});
+        self.node.put_json("/v1/agent/service/register", &instance);
+    }
+
+    async fn start(&self, suffix: &str, names: &[&'static str]) {
+        for name in names {
+            self.register(suffix, name, instance::healthy(name, None).await);
+        }
+    }
+
+    fn write(&self, suffix: &str, kind: &str, mut entry: Value) {
+        (entry["Kind"], entry["Name"]) = (format!("service-{kind}").into(), (self.front.service() + suffix).into());
+        self.node.put_json("/v1/config", &entry);
+    }
+
+    /// Redirects the service to the primary of another one.
+    async fn redirect(&self) {
+        self.start("", &["old"]).await;
+        self.start("-new", &["primary", "replica"]).await;
+        let subsets =
+            json!({"primary": {"Filter": "primary in Service.Tags"}, "replica": {"Filter": "replica in Service.Tags"}});
+        self.write("-new", "resolver", json!({"DefaultSubset": "primary", "Subsets": subsets}));
+        self.write("", "resolver", json!({"Redirect": {"Service": self.front.service() + "-new"}}));
+    }
+
+    fn route(&self, path: &str, destination: &Value) {
+        self.write(
+            "",
+            "router",
+            json!({"Routes": [{"Match": {"HTTP": {"PathExact": path}}, "Destination": destination}]}),
+        );
+    }
+
+    async fn caller(&self, options: Options<'_>) -> Result<Caller, BoxError> {
+        Caller::new(self.front, self.node.address, options).await
+    }
+}
+
+/// Runs a case for every front. Its error must be a refusal that the guide lists, and that names the feature.
+fn row(feature: &str, case: impl AsyncFn(Cell<'_>) -> Result<(), BoxError> + Sync) {
+    let line =
+        GUIDE.lines().find_map(|line| line.strip_prefix(&format!("| {feature} |"))).expect("the guide has the row");
+    let documented: Vec<&str> = line.split_terminator('|').map(str::trim).collect();
+    assert_eq!(documented.len(), Front::ALL.len());
+    let node = Node::dev();
+    node.http
+        .put_json("/v1/config", &json!({"Kind": "proxy-defaults", "Name": "global", "Config": {"protocol": "http"}}));
+    std::thread::scope(|scope| {
+        for (front, documented) in Front::ALL.into_iter().zip(documented) {
+            let (case, cell) = (&case, Cell { front, node: &node.http });
+            let run = move || {
+                let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+                match runtime.block_on(case(cell)) {
+                    Ok(()) => assert_ne!(documented, "refused"),
+                    Err(error) => assert!(documented == "refused" && error.to_string().contains(feature), "{error}"),
+                }
+            };
+            std::thread::Builder::new().name(format!("{feature} by {front:?}")).spawn_scoped(scope, run).unwrap();
+        }
+    });
+}
+
+async fn until(what: &str, mut is_true: impl AsyncFnMut() -> bool) {
+    let wait = async {
+        while !is_true().await {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    };
+    tokio::time::timeout(LIMIT, wait).await.expect(what);
+}
+
+#[test]
+fn rules() {
+    row("rules", async |cell| {
+        cell.redirect().await;
+        cell.route("/", &json!({"Service": cell.front.service() + "-new", "ServiceSubset": "replica"}));
+        let caller = cell.caller(Options::default()).await?;
+        assert_eq!(caller.reached("POST", "/write").await, "primary");
+        assert_eq!(caller.reached("GET", "/").await, if cell.front.sees_requests() { "replica" } else { "primary" });
+        Ok(())
+    });
+}
+
+#[test]
+fn tags() {
+    row("tags", async |cell| {
+        cell.start("", &["a", "b", "c"]).await;
+        let options = Options { tag: Some("b"), ..Options::default() };
+        assert_eq!(cell.caller(options).await?.reached("POST", "/").await, "b");
+        cell.write(
+            "",
+            "resolver",
+            json!({"DefaultSubset": "s", "Subsets": {"s": {"Filter": "a not in Service.Tags"}}}),
+        );
+        assert_eq!(cell.caller(options).await?.reached("POST", "/").await, "b", "a subset does not replace the tag");
+        Ok(())
+    });
+}
+
+#[test]
+fn zones() {
+    row("zones", async |cell| {
+        cell.start("", &["near", "far"]).await;
+        let caller = cell.caller(Options { zone: Some("near"), ..Options::default() }).await?;
+        assert_eq!(caller.reached("POST", "/").await, "near");
+        let _ = cell.node.put(&format!("/v1/agent/service/deregister/{}-near", cell.front.service()), "").ok();
+        until("calls leave the empty zone", async || caller.reached("POST", "/").await == "far").await;
+        Ok(())
+    });
+}
+
+#[test]
+fn hashing() {
+    row("hashing", async |cell| {
+        cell.start("", &["a", "b", "c"]).await;
+        let caller = cell.caller(Options { hashing: true, ..Options::default() }).await?;
+        for key in ["/1", "/2", "/3"] {
+            assert_eq!(caller.reached("POST", key).await.len(), 1, "a key stays with one instance");
+        }
+        Ok(())
+    });
+}
+
+#[test]
+fn ejection() {
+    row("ejection", async |cell| {
+        cell.start("", &["a", "b"]).await;
+        let (port, resets) = instance::broken().await;
+        cell.register("", "broken", port);
+        let caller = cell.caller(Options::default()).await?;
+        until("twelve calls in a row avoid the broken instance", async || {
+            let before = resets.load(SeqCst);
+            for _ in 0..12 {
+                let _ = caller.call("POST", "/").await;
+            }
+            before > 0 && resets.load(SeqCst) == before
+        })
+        .await;
+        Ok(())
+    });
+}
+
+#[test]
+fn retries() {
+    row("retries", async |cell| {
+        cell.start("", &["a"]).await;
+        cell.register("", "closed", free_port());
+        assert_eq!(cell.caller(Options::default()).await?.reached("POST", "/").await, "a");
+        if cell.front.sees_requests() {
+            cell.start("", &["busy"]).await;
+            cell.route("/", &json!({"NumRetries": 2, "RetryOnConnectFailure": true, "RetryOnStatusCodes": [503]}));
+            assert_eq!(cell.caller(Options::default()).await?.reached("GET", "/").await, "a");
+        }
+        Ok(())
+    });
+}
+
+#[test]
+fn deadlines() {
+    let silent = SilentHost::start();
+    row("deadlines", async |cell| {
+        if cell.front.sees_requests() {
+            cell.start("", &["a"]).await;
+            cell.route("/", &json!({"RequestTimeout": "10m"}));
+        } else {
+            cell.register("", "silent", silent.address.port());
+        }
+        cell.write("", "resolver", json!({"ConnectTimeout": "10m", "RequestTimeout": "200ms"}));
+        let caller = cell.caller(Options::default()).await?;
+        if cell.front.sees_requests() {
+            let left: u32 = caller.call("POST", "/").await?["time-left"].to_str()?.parse()?;
+            assert!((500_000..=600_000).contains(&left), "{left}");
+        }
+        tokio::time::timeout(LIMIT / 3, caller.call("POST", "/hang")).await?.unwrap_err();
+        Ok(())
+    });
+}
+
+#[test]
+fn connect_timeouts() {
+    let silent = SilentHost::start();
+    row("connect timeouts", async |cell| {
+        cell.start("", &["a", "b"]).await;
+        cell.register("", "silent", silent.address.port());
+        assert_eq!(cell.caller(Options::default()).await?.reached("POST", "/").await, "a b");
+        Ok(())
+    });
+}
+
+#[test]
+fn tls() {
+    row("TLS", async |cell| {
+        let server = callboard::Client::builder().server(format!("http://{}", cell.node.address)).build()?;
+        cell.register("", "tls", instance::healthy("tls", Some(server.mesh(&cell.front.service()).await?)).await);
+        assert_eq!(cell.caller(Options { tls: true, ..Options::default() }).await?.reached("POST", "/").await, "tls");
+        Ok(())
+    });
+}
+
+#[test]
+fn metrics() {
+    row("metrics", async |cell| {
+        cell.start("", &["a"]).await;
+        cell.register("", "closed", free_port());
+        let caller = cell.caller(Options::default()).await?;
+        caller.reached("POST", "/").await;
+        until("six calls and a retry are counted", async || matches!(caller.counts(), (6, 1..))).await;
+        Ok(())
+    });
+}
+
+#[test]
+fn traffic_summaries() {
+    row("traffic summaries", async |cell| {
+        cell.redirect().await;
+        let (caller, path) =
+            (cell.caller(Options::default()).await?, format!("/v1/traffic?service={}-new", cell.front.service()));
+        until("the registry knows of the calls", async || {
+            caller.call("POST", "/").await.unwrap();
+            cell.node.get(&path).json()["Services"][0]["Rate"].as_f64() > Some(0.0)
+        })
+        .await;
+        Ok(())
+    });
+}
+
+#[test]
+fn start_from_the_cache() {
+    let silent = SilentHost::start();
+    row("start from the cache", async |cell| {
+        cell.redirect().await;
+        let folder = tempfile::tempdir()?;
+        let options = Options { cache: Some(folder.path()), ..Options::default() };
+        let first = cell.caller(options).await?;
+        assert_eq!(first.reached("POST", "/").await, "primary");
+        let is_complete = |file: &std::fs::DirEntry| file.path().extension().is_some_and(|end| end == "last");
+        let files = || folder.path().read_dir().unwrap().flatten().filter(is_complete).count();
+        until("both services and the rules are cached", async || files() >= 3).await;
+        for away in [([127, 0, 0, 1], free_port()).into(), silent.address] {
+            assert_eq!(Caller::new(cell.front, away, options).await?.reached("POST", "/").await, "primary");
+        }
+        Ok(())
+    });
+}

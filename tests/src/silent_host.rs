@@ -1,0 +1,27 @@
+//! An address that neither accepts nor refuses connections, like that of a host without power.
+
+use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::time::Duration;
+
+/// A listener whose queue is full, so that the system drops further requests for a connection.
+#[derive(Debug)]
+pub struct SilentHost {
+    /// Its address on loopback.
+    pub address: SocketAddr,
+    _sockets: (TcpListener, Vec<TcpStream>),
+}
+
+impl SilentHost {
+    /// Binds a port and fills its queue.
+    ///
+    /// # Panics
+    /// When the system refuses a socket.
+    #[must_use]
+    pub fn start() -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").expect("binding to loopback succeeds");
+        rustix::net::listen(&listener, 0).expect("shortening the queue succeeds");
+        let address = listener.local_addr().expect("a bound listener has an address");
+        let queued = (0..8).map_while(|_| TcpStream::connect_timeout(&address, Duration::from_millis(100)).ok());
+        Self { address, _sockets: (listener, queued.collect()) }
+    }
+}
