@@ -3,7 +3,7 @@
 //! | Module | Subject |
 //! | --- | --- |
 //! | `contract` | the same cases against the testing kit, a control node, Consul and an external server |
-//! | `application`, `examples` | applications with the SDK |
+//! | `application`, `examples`, `traces` | applications with the SDK |
 //! | `sidecar`, `replacement` | applications with a sidecar; sidecars that are replaced under load |
 //! | `local_application`, `rate_limits` | checks, signals and rate limits of the application beside a sidecar |
 //! | `certificate_files` | TLS files that are replaced |
@@ -26,4 +26,5 @@ mod presence;
 mod rate_limits;
 mod replacement;
 mod sidecar;
+mod traces;
 mod upstreams;

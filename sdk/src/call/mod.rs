@@ -22,6 +22,8 @@ mod limiter;
 #[cfg(feature = "tower")]
 mod load_shed;
 mod normalize_request;
+#[cfg(feature = "opentelemetry")]
+mod otel;
 mod plan;
 mod preparation;
 #[cfg(feature = "tower")]

@@ -56,7 +56,7 @@ impl CallSpan {
     /// Begins the span of a request that this process serves.
     #[cfg(feature = "tower")]
     pub(super) fn server<B>(request: &http::Request<B>) -> Self {
-        Self(info_span!(
+        let span = info_span!(
             "request",
             otel.kind = "server",
             otel.name = request.method().as_str(),
@@ -65,12 +65,17 @@ impl CallSpan {
             url.path = request.uri().path(),
             http.response.status_code = Empty,
             "error.type" = Empty,
-        ))
+        );
+        #[cfg(feature = "opentelemetry")]
+        super::otel::set_parent(&span, request.headers());
+        Self(span)
     }
 
     /// Notes the request of an attempt, and places it in the trace.
     pub(super) fn sending(&self, method: &http::Method, headers: &mut HeaderMap) {
         self.0.record("http.request.method", method.as_str());
+        #[cfg(feature = "opentelemetry")]
+        super::otel::inject(&self.0, headers);
         TraceContext::current().write(headers);
     }
 

@@ -20,6 +20,8 @@ use tonic_health::ServingStatus;
 use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_client::HealthClient;
 
+const TRACE: &str = "00-0123456789abcdef0123456789abcdef-0123456789abcdef-01";
+
 pub(crate) async fn listener() -> TcpListener {
     TcpListener::bind("127.0.0.1:0").await.unwrap()
 }
@@ -33,7 +35,10 @@ pub(crate) async fn start(client: &Client, name: &str, serve: Serve) -> Serving 
 async fn handlers_know_their_caller_and_pass_its_context_on() {
     let registry = Registry::start();
     let client = registry.client().unwrap();
-    let echo = get(|headers: HeaderMap| async move { headers[&TIMEOUT].to_str().unwrap().to_owned() });
+    let echo = get(|headers: HeaderMap| async move {
+        assert_eq!(headers["traceparent"], TRACE);
+        headers[&TIMEOUT].to_str().unwrap().to_owned()
+    });
     let _echo = start(&client, "echo", callboard::axum::serve(listener().await, Router::new().route("/", echo))).await;
     let echo = client.http::<String>("echo", Policy::default()).unwrap();
     let handler = get(|ConnectInfo(caller): ConnectInfo<SocketAddr>| async move {
@@ -44,7 +49,8 @@ async fn handlers_know_their_caller_and_pass_its_context_on() {
     let tonic = callboard::tonic::serve_with(listener().await, router.into(), Server::builder().accept_http1(true));
     for (name, serve) in [("axum", axum), ("tonic", tonic)] {
         let _serving = start(&client, name, serve).await;
-        let request = Request::get("/").header(&TIMEOUT, 20_000).body(String::new()).unwrap();
+        let request =
+            Request::get("/").header(&TIMEOUT, 20_000).header("traceparent", TRACE).body(String::new()).unwrap();
         let response = client.http(name, Policy::default()).unwrap().send(request).await.unwrap();
         let text = response.into_body().text().await.unwrap();
         let left: u32 = text.strip_prefix("127.0.0.1 ").expect(&text).parse().unwrap();
