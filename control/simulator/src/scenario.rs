@@ -80,12 +80,12 @@ async fn scenario(invariants: &Arc<Mutex<Invariants>>) -> usize {
 
     let clients = Clients { history: clients.history, ..Clients::default() };
     let load = start_load(&nodes, &clients, invariants);
-    recovery::lose_cluster(&nodes, &faults(&nodes)).await;
+    let members = recovery::lose_cluster(&nodes, &faults(&nodes)).await;
     clients.stop.cancel();
     load.join_all().await;
     let answers = clients.history.lock().check();
     let history = Arc::new(Mutex::new(clients.history.lock().after_recovery()));
-    let (survivors, clients) = (recovery::recover(&nodes), Clients { history, ..Clients::default() });
+    let (survivors, clients) = (recovery::recover(&members), Clients { history, ..Clients::default() });
     invariants.lock().observe(&survivors);
     answers + endure(&survivors, &clients, faults(&survivors).after_recovery(), FAULTS / 2, invariants).await
 }
