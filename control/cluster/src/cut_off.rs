@@ -37,6 +37,7 @@ impl Cluster {
 pub(crate) async fn run(cluster: Cluster, stop: CancellationToken) {
     // When a leader was last known, and for how long it had been silent by then.
     let (mut known_at, mut silent_for) = (Instant::now(), Duration::ZERO);
+    let mut changes = cluster.forwarder.raft.subscribe_changes();
     while stop.run_until_cancelled(tokio::time::sleep(INTERVAL)).await.is_some() {
         let (is_known, silence) = cluster.forwarder.last_contact();
         if is_known {
@@ -48,6 +49,11 @@ pub(crate) async fn run(cluster: Cluster, stop: CancellationToken) {
         if has_changed && is_cut_off {
             info!("no leader; blocked reads return early and gRPC connections are closed until there is one");
             cluster.hub.abandon();
+        }
+        // The only voter cannot be cut off, so it sleeps until its status changes.
+        if is_known && cluster.is_leader() && changes.borrow_and_update().is_only_voter() {
+            stop.run_until_cancelled(changes.changed()).await;
+            known_at = Instant::now();
         }
     }
 }
