@@ -43,6 +43,8 @@ pub struct CallConfig {
     pub panic_threshold: u8,
     /// The number of instances that this sidecar calls; all if `None`.
     pub subset: Option<u32>,
+    /// The zone whose instances are preferred.
+    pub zone: Option<String>,
     /// With a hash policy: the load of an instance in percent of its share, above which others are called.
     pub load_max: Option<u32>,
     /// How long a new instance takes to get its full share.
@@ -76,6 +78,7 @@ impl Default for CallConfig {
             pending_max: u32::MAX,
             panic_threshold: 0,
             subset: None,
+            zone: None,
             load_max: None,
             slow_start: None,
             idle_timeout: None,
@@ -134,6 +137,9 @@ pub(crate) struct CallsLayer {
     /// The number of instances that this sidecar calls, chosen so that all sidecars together load the instances evenly.
     /// Default: all.
     subset: Option<u32>,
+    /// Zone of this sidecar. Instances with this `zone` in their metadata, or in that of their node, are preferred.
+    /// Default: no preference.
+    zone: Option<String>,
     /// With a hash policy: the load of an instance in percent of its share, above which others are called, such as 125.
     /// Default: no limit.
     load_max: Option<u32>,
@@ -176,6 +182,7 @@ impl CallsLayer {
             pending_max: self.pending_max.or(lower.pending_max),
             panic_threshold: self.panic_threshold.or(lower.panic_threshold),
             subset: self.subset.or(lower.subset),
+            zone: self.zone.or(lower.zone),
             load_max: self.load_max.or(lower.load_max),
             slow_start: self.slow_start.or(lower.slow_start),
             idle_timeout: self.idle_timeout.or(lower.idle_timeout),
@@ -243,6 +250,7 @@ impl CallsLayer {
             pending_max: self.pending_max.unwrap_or(defaults.pending_max),
             panic_threshold: self.panic_threshold.unwrap_or(defaults.panic_threshold),
             subset: self.subset,
+            zone: self.zone.filter(|zone| !zone.is_empty()),
             load_max: self.load_max,
             slow_start: time(self.slow_start),
             idle_timeout: time(self.idle_timeout),

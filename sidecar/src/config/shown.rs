@@ -153,6 +153,7 @@ fn calls(calls: &CallConfig) -> Value {
         ("pending_max", limit(calls.pending_max)),
         ("panic_threshold", calls.panic_threshold.into()),
         ("subset", calls.subset.into()),
+        ("zone", json!(calls.zone)),
         ("load_max", calls.load_max.into()),
         ("slow_start", calls.slow_start.map(time).into()),
         ("idle_timeout", calls.idle_timeout.map(time).into()),

@@ -8,7 +8,7 @@ use std::io::{self, ErrorKind};
 use std::sync::Arc;
 use std::time::Instant;
 
-use callboard::call::{CallError, Reason, Undelivered, is_grpc};
+use callboard::call::{CallError, DefaultResponseTimeout, Reason, Undelivered, is_grpc};
 use callboard::catalog::Member;
 use callboard::http::{UploadStalled, has_header};
 use callboard::load;
@@ -27,6 +27,7 @@ use super::response_body::ResponseBody;
 use super::trace::{PARENT, Parent};
 use super::{headers, target, tunnel};
 use crate::clients::connection::ConnectionKind;
+use crate::config::Timeouts;
 use crate::telemetry::record::CallOutcome;
 use crate::telemetry::report::Report;
 use crate::upstreams::upstream::{UpstreamBody, WorkerUpstream};
@@ -83,6 +84,9 @@ pub(crate) async fn forward(
     if let Some(Parent::Started(parent)) = &report.trace {
         let parent = HeaderValue::from_bytes(parent).expect("a trace parent is hexadecimal digits and hyphens");
         request.headers_mut().entry(&PARENT).or_insert(parent);
+    }
+    if is_grpc(request.headers()) && local.upstream.timeouts.response_header == Timeouts::default().response_header {
+        request.extensions_mut().insert(DefaultResponseTimeout);
     }
     let hash = local.upstream.hash_of(&request, client.address);
     let started = Instant::now();

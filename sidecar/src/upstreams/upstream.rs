@@ -52,6 +52,7 @@ impl Settings {
             None => policy,
         };
         let mut settings = BalancerSettings::new(policy).panic_threshold(self.calls.panic_threshold.into());
+        settings.zone.clone_from(&self.calls.zone);
         if let Some(size) = self.calls.subset {
             settings = settings.subset(size);
         }
