@@ -33,10 +33,12 @@ pub(crate) fn check(config: &Config) -> Result<(), Error> {
     let is_raw = |upstream: &UpstreamConfig| upstream.calls.mesh && upstream.protocol == Protocol::Tcp;
     if let Some(upstream) = config.upstreams.iter().find(|upstream| is_raw(upstream)) {
         let name = &upstream.service;
-        return Err(Error::usage(format!("upstream {name}: mesh is available for HTTP, not for protocol tcp")));
+        return Err(Error::usage(format!(
+            "upstream {name}: mesh (mutual TLS) is available for HTTP, not for protocol tcp"
+        )));
     }
     if config.inbound.as_ref().is_some_and(|inbound| inbound.mesh && inbound.protocol == Protocol::Tcp) {
-        return Err(Error::usage("inbound: mesh is available for HTTP, not for protocol tcp"));
+        return Err(Error::usage("inbound: mesh (mutual TLS) is available for HTTP, not for protocol tcp"));
     }
     let sends_header =
         |protocol: Protocol, header: Option<ProxyProtocol>| header.is_some() && protocol != Protocol::Tcp;

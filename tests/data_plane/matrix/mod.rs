@@ -1,5 +1,7 @@
 //! Each way to call with each feature. A test is a row of the table in the SDK's guide, and runs its cells at once.
 
+#![allow(clippy::unwrap_used, reason = "a test may end here")]
+
 mod front;
 mod instance;
 
