@@ -49,8 +49,17 @@ impl Destination {
     #[cold]
     async fn first_responses(&self, limits: &TimeLimits) {
         let responses = async {
-            if let (true, Some(rules)) = (self.balancer.ready().await, &self.rules) {
-                rules.settle().await;
+            let Some(rules) = &self.rules else {
+                self.balancer.ready().await;
+                return;
+            };
+            tokio::select! {
+                biased;
+                is_known = self.balancer.ready() => if is_known {
+                    rules.settle().await;
+                },
+                // The cache has no snapshot of a service without instances, but its rules may lead elsewhere.
+                () = rules.until_followed() => {}
             }
         };
         match limits.earliest() {

@@ -144,10 +144,6 @@ impl ResolvedRules {
 impl ResolvedTarget {
     fn is_healthy(&self) -> bool {
         let snapshot = self.balancer.snapshot();
-        // Before the first snapshot the chosen target is as good as any other.
-        if snapshot.generation() == 0 {
-            return true;
-        }
         if snapshot.ejections().any() {
             return has_healthy_endpoint(&snapshot, &self.balancer);
         }

@@ -71,6 +71,12 @@ impl ServiceRules {
         self.settled.load(Relaxed)
     }
 
+    /// Waits until there are rules to follow.
+    pub(super) async fn until_followed(&self) {
+        // Cannot fail, because `self` keeps the channel open.
+        let _ = self.state().wait_for(|state| matches!(state, RulesState::Followed(_))).await;
+    }
+
     /// Waits for the rules, once the endpoints are known. Afterwards calls go to the service itself until they arrive.
     pub(super) async fn settle(&self) {
         if let Some(watch) = self.watch.upgrade() {

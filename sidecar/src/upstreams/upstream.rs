@@ -362,7 +362,12 @@ impl WorkerUpstream {
     /// Waits for the instances and the rules, at most for `timeouts.discover`. Returns whether the instances are known.
     pub(crate) async fn discover(&self) -> bool {
         let [service, _] = &self.upstream.services[self.worker];
-        tokio::join!(service.balancer().ready(), service.rules_known(self.upstream.timeouts.discover)).0
+        let rules = || service.rules_known(self.upstream.timeouts.discover);
+        tokio::select! {
+            (is_known, _) = async { tokio::join!(service.balancer().ready(), rules()) } => is_known,
+            // The rules may lead away from a service that the cache does not have.
+            true = async { rules().await && self.upstream.targets().is_known } => true,
+        }
     }
 
     /// The counters that only this worker writes.

@@ -259,7 +259,9 @@ fn traffic_summaries() {
 fn start_from_the_cache() {
     let silent = SilentHost::start();
     row("start from the cache", async |cell| {
-        cell.redirect().await;
+        // The service itself has no instance.
+        cell.start("-new", &["primary"]).await;
+        cell.write("", "resolver", json!({"Failover": {"*": {"Service": cell.front.service() + "-new"}}}));
         let folder = tempfile::tempdir()?;
         let options = Options { cache: Some(folder.path()), ..Options::default() };
         let first = cell.caller(options).await?;
@@ -268,7 +270,8 @@ fn start_from_the_cache() {
         let files = || folder.path().read_dir().unwrap().flatten().filter(is_complete).count();
         until("both services and the rules are cached", async || files() >= 3).await;
         for away in [([127, 0, 0, 1], free_port()).into(), silent.address] {
-            assert_eq!(Caller::new(cell.front, away, options).await?.reached("POST", "/").await, "primary");
+            let caller = Caller::new(cell.front, away, options).await?;
+            assert_eq!(tokio::time::timeout(LIMIT / 2, caller.reached("POST", "/")).await?, "primary");
         }
         Ok(())
     });
