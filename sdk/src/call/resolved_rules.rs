@@ -84,7 +84,9 @@ impl ResolvedRules {
     /// Waits until every target has a snapshot, or until the timeout.
     pub(super) async fn ready(&self, timeout: Duration) {
         let all = async {
-            for target in &self.targets {
+            for (target, rule) in self.targets.iter().zip(self.rules.targets()) {
+                // The first calls must have time left for the failover of a target that the cache does not have.
+                let timeout = if rule.failover.is_empty() { timeout } else { timeout / 2 };
                 // An error means a timeout or a shutdown.
                 let _ = target.watch.clone().ready(0, timeout).await;
             }
