@@ -16,6 +16,9 @@ use crate::output::print_json;
 /// The name of the Envoy cluster that points at the agent.
 const AGENT: &str = "local_agent";
 
+/// The maximum size of a compiled regular expression, as in Consul. Envoy's own 100 refuses even `[^/]{1,32}`.
+const REGEX_PROGRAM_MAX: u32 = 1_048_576;
+
 const DRAIN_TIME: &str = "--drain-time-s";
 
 /// Run Envoy as the proxy of a service in the mesh
@@ -172,6 +175,9 @@ fn bootstrap(
             "address": socket(host, port),
         },
         "node": {"id": id, "cluster": service, "metadata": metadata},
+        "layered_runtime": {"layers": [
+            {"name": "base", "static_layer": {"re2.max_program_size.error_level": REGEX_PROGRAM_MAX}},
+        ]},
         "static_resources": {"clusters": [cluster]},
         "dynamic_resources": {
             "lds_config": by_stream,
