@@ -136,6 +136,13 @@ impl Service {
         self
     }
 
+    /// Declares that the port accepts the mesh's mutual TLS (`Connect.Native`), so that proxies find the instance in
+    /// `/v1/health/connect`.
+    pub fn connect_native(mut self) -> Self {
+        self.request.connect.get_or_insert_default().native = true;
+        self
+    }
+
     /// Advertises the port of a [`crate::load::Responder`], which reports the load of the instance to callers.
     pub fn probed_on(self, port: u16) -> Self {
         self.meta(crate::load::PROBE_META, port.to_string())
