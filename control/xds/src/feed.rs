@@ -183,14 +183,17 @@ impl Feed {
 
     fn build(&self, source: &Source<'_>, registry: &Arc<Registry>, before: Option<&Built>) -> Result<Built, String> {
         let trust_domain = domain(registry.trust_domain());
-        let (service, request) = (self.key.service.as_str(), &ChainRequest::default());
+        let settings: UpstreamConfig = serde_json::from_str(&self.key.settings).map_err(|error| error.to_string())?;
+        let override_protocol =
+            if self.key.client == ClientKind::Envoy { settings.protocol.clone() } else { String::new() };
+        let (service, request) =
+            (self.key.service.as_str(), &ChainRequest { override_protocol, ..ChainRequest::default() });
         let asked = Asked { service, datacenter: source.datacenter, trust_domain: &trust_domain, request };
         let chain = registry.chain(asked).map_err(|error| error.to_string())?;
         let ignored = match self.key.client {
             ClientKind::Envoy => Vec::new(),
             _ => ignored_by_grpc(&chain),
         };
-        let settings: UpstreamConfig = serde_json::from_str(&self.key.settings).map_err(|error| error.to_string())?;
         let mut backends = BTreeMap::new();
         let mut is_known = false;
         for target in chain.targets.values().filter(|target| target.datacenter == **source.datacenter) {

@@ -6,7 +6,7 @@
 //! | Client | Order | A cluster that no route names any longer |
 //! | --- | --- | --- |
 //! | gRPC | listeners, routes, clusters, endpoints: it asks for what the earlier ones name | stays until the client stops asking |
-//! | Envoy | clusters, endpoints, listeners, routes | stays for some seconds after the routes |
+//! | Envoy | clusters, endpoints, listeners, routes; secrets and filters at any time | stays for some seconds after the routes |
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::Pin;
@@ -57,7 +57,7 @@ struct Interest {
 }
 
 /// The interests of a client by type.
-type Interests = [Interest; 4];
+type Interests = [Interest; Kind::ALL.len()];
 
 impl Names for Interests {
     fn of(&self, kind: Kind) -> Box<dyn Iterator<Item = &str> + '_> {
@@ -251,9 +251,17 @@ impl ClientStream {
         let client = self.client.as_ref()?;
         let is_envoy = client.kind == ClientKind::Envoy;
         let order = match is_envoy {
-            true => Kind::ALL,
+            true => [Kind::Cluster, Kind::Endpoints, Kind::Listener, Kind::Routes],
             false => [Kind::Listener, Kind::Routes, Kind::Cluster, Kind::Endpoints],
         };
+        // Clusters and listeners wait for these, and nothing may delay a denial.
+        for kind in [Kind::Secret, Kind::Filter] {
+            if !self.interests[kind as usize].awaits_answer
+                && let Some(response) = self.response(kind)
+            {
+                return Some(response);
+            }
+        }
         for kind in order {
             if self.interests[kind as usize].awaits_answer {
                 // Envoy acknowledges a changed cluster only when it has its endpoints.
@@ -297,7 +305,7 @@ impl ClientStream {
             match kind {
                 Kind::Cluster => Some(&one.cluster),
                 Kind::Endpoints => one.endpoints.as_ref(),
-                Kind::Listener | Kind::Routes => None,
+                Kind::Listener | Kind::Routes | Kind::Secret | Kind::Filter => None,
             }
         };
         // A cluster from an earlier stream that no rule names any longer. The client calls it until it has the new routes, and

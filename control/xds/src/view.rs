@@ -7,7 +7,9 @@ use callboard_cluster::watch::Subscription;
 
 use crate::build::Resource;
 use crate::feed::Feed;
-use crate::message::{Cluster, ClusterLoadAssignment, Listener, ResourceError, RouteConfiguration, Typed as _};
+use crate::message::{
+    Cluster, ClusterLoadAssignment, Listener, ResourceError, RouteConfiguration, TlsSecret, Typed as _, TypedExtension,
+};
 
 /// A type of resource.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -16,10 +18,15 @@ pub(crate) enum Kind {
     Endpoints,
     Listener,
     Routes,
+    /// The certificate and the roots of a proxy.
+    Secret,
+    /// The filters that enforce intentions.
+    Filter,
 }
 
 impl Kind {
-    pub(crate) const ALL: [Kind; 4] = [Kind::Cluster, Kind::Endpoints, Kind::Listener, Kind::Routes];
+    pub(crate) const ALL: [Kind; 6] =
+        [Kind::Cluster, Kind::Endpoints, Kind::Listener, Kind::Routes, Kind::Secret, Kind::Filter];
 
     pub(crate) fn url(self) -> &'static str {
         match self {
@@ -27,6 +34,8 @@ impl Kind {
             Kind::Endpoints => ClusterLoadAssignment::URL,
             Kind::Listener => Listener::URL,
             Kind::Routes => RouteConfiguration::URL,
+            Kind::Secret => TlsSecret::URL,
+            Kind::Filter => TypedExtension::URL,
         }
     }
 
@@ -41,7 +50,7 @@ pub(crate) type ByName = BTreeMap<String, Arc<Resource>>;
 
 /// The resources that a client should have, by type.
 #[derive(Default)]
-pub(crate) struct Wanted(pub(super) [ByName; 4]);
+pub(crate) struct Wanted(pub(super) [ByName; Kind::ALL.len()]);
 
 impl Wanted {
     pub(crate) fn add(&mut self, kind: Kind, resource: Arc<Resource>) {

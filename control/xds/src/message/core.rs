@@ -164,3 +164,5 @@ impl From<&str> for RegexMatcher {
         RegexMatcher { google_re2: Some(()), regex: regex.to_owned() }
     }
 }
+
+super::typed! { TypedExtension = "config.core.v3.TypedExtensionConfig" }

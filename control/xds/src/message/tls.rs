@@ -58,7 +58,19 @@ impl SubjectAltNameMatcher {
     pub(crate) const URI: i32 = 3;
 }
 
+/// A certificate with its key, or the trusted roots.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct TlsSecret {
+    #[prost(string, tag = "1")]
+    pub(crate) name: String,
+    #[prost(message, optional, tag = "2")]
+    pub(crate) tls_certificate: Option<TlsCertificate>,
+    #[prost(message, optional, tag = "4")]
+    pub(crate) validation_context: Option<CertificateValidationContext>,
+}
+
 super::typed! {
+    TlsSecret = "extensions.transport_sockets.tls.v3.Secret",
     UpstreamTlsContext = "extensions.transport_sockets.tls.v3.UpstreamTlsContext",
     DownstreamTlsContext = "extensions.transport_sockets.tls.v3.DownstreamTlsContext",
 }
