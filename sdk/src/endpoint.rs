@@ -78,6 +78,16 @@ pub struct Endpoint {
     zone: Option<Box<str>>,
     tags: Vec<String>,
     meta: BTreeMap<String, String>,
+    pub(crate) proxied: Option<Box<Proxied>>,
+}
+
+/// The instance behind a mesh proxy, on the same node.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Proxied {
+    Id(String),
+    Port(u64),
+    /// The proxy names only the service.
+    Any,
 }
 
 impl Endpoint {
@@ -107,6 +117,7 @@ impl Endpoint {
             zone: None,
             tags: Vec::new(),
             meta: BTreeMap::new(),
+            proxied: None,
         }
     }
 

@@ -8,12 +8,17 @@ use super::rules_watch::ServiceRules;
 use super::stats::CallStats;
 use super::time_limits::TimeLimits;
 use crate::balance::Balancer;
+use crate::catalog::Snapshot;
+use crate::error::{Error, chain};
+use crate::net::Dialer;
 use crate::retry::RetryBudget;
 
 /// The client that a balancer came from. It has the rules and the counters for the calls over that balancer.
 pub(crate) trait CallSource: Send + Sync {
     /// Returns the registry's rules; none if the client does not follow them.
     fn rules(&self, balancer: &Balancer) -> Option<Arc<ServiceRules>>;
+    /// Returns the balancer with the same settings over the endpoints of the service in the mesh.
+    fn in_mesh(&self, balancer: &Balancer) -> Result<Balancer, Error>;
     fn stats(&self, balancer: &Balancer) -> Arc<CallStats>;
 }
 
@@ -32,6 +37,19 @@ impl Destination {
         let rules = source.and_then(|source| source.rules(&balancer));
         let stats = source.map(|source| source.stats(&balancer)).unwrap_or_default();
         Self { balancer, budget, rules, stats }
+    }
+
+    /// Builds the destination of calls with a dialer. With the mesh's TLS, they go to the endpoints that accept it.
+    pub(super) fn dialed_by(dialer: &Dialer, balancer: Balancer, budget: Arc<RetryBudget>) -> Self {
+        let Some(source) = balancer.owner::<Box<dyn CallSource>>().filter(|_| dialer.is_mesh()) else {
+            return Self::new(balancer, budget);
+        };
+        let in_mesh = source.in_mesh(&balancer).unwrap_or_else(|error| {
+            let service = Arc::clone(balancer.snapshot().service());
+            tracing::warn!(%service, error = chain(&error), "could not watch the mesh; calls will find no endpoint");
+            Balancer::new(balancer.settings().clone(), Snapshot::empty(&service).into())
+        });
+        Self::new(in_mesh, budget)
     }
 
     /// Counts a new call, and returns the rules for it. The first calls wait for the registry.

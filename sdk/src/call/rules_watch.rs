@@ -17,13 +17,15 @@ use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
-use super::resolved_rules::{ResolvedRules, WatchService};
+use super::resolved_rules::ResolvedRules;
 use crate::balance::BalancerSettings;
-use crate::error::{Cause, chain};
+use crate::error::{Cause, Error, chain};
 use crate::registry::{ApiResponse, RegistryHandle};
 use crate::route::{Entries, RuleError, compile};
 use crate::watch::last_good_file::{LastGood, Store, Writer};
-use crate::watch::{BlockingQuery, BlockingQuerySettings, QueryLoop, Update, from_json, query_settings};
+use crate::watch::{
+    BlockingQuery, BlockingQuerySettings, Listing, QueryLoop, Update, Watch, from_json, query_settings,
+};
 
 /// The kinds of config entries that are followed.
 const KINDS: [EntryKind; 4] =
@@ -53,6 +55,7 @@ pub enum RulesState {
 pub(crate) struct ServiceRules {
     service: String,
     settings: BalancerSettings,
+    listing: Listing,
     resolved: ArcSwapOption<ResolvedRules>,
     state: watch::Sender<RulesState>,
     watch: Weak<RulesWatch>,
@@ -98,9 +101,12 @@ impl ServiceRules {
     }
 }
 
+/// Watches endpoints of a service.
+type WatchListing = dyn Fn(&str, Listing) -> Result<Watch, Error> + Send + Sync;
+
 pub(crate) struct RulesWatch {
     registry: RegistryHandle,
-    watch: Box<WatchService>,
+    watch: Arc<WatchListing>,
     datacenter: String,
     patience: Duration,
     known: Mutex<Known>,
@@ -132,7 +138,7 @@ impl RulesWatch {
     /// `patience`: how long the first calls wait for the rules.
     pub(crate) fn new(
         registry: RegistryHandle,
-        watch: Box<WatchService>,
+        watch: Arc<WatchListing>,
         datacenter: String,
         patience: Duration,
     ) -> Arc<Self> {
@@ -148,10 +154,16 @@ impl RulesWatch {
     }
 
     /// Adds a service. `settings` are the application's balancer settings for it.
-    pub(crate) fn follow(self: &Arc<Self>, service: &str, settings: BalancerSettings) -> Arc<ServiceRules> {
+    pub(crate) fn follow(
+        self: &Arc<Self>,
+        service: &str,
+        settings: BalancerSettings,
+        listing: Listing,
+    ) -> Arc<ServiceRules> {
         let rules = Arc::new(ServiceRules {
             service: service.to_owned(),
             settings,
+            listing,
             resolved: ArcSwapOption::empty(),
             state: watch::Sender::new(RulesState::Unknown),
             watch: Arc::downgrade(self),
@@ -266,6 +278,7 @@ impl RulesWatch {
     /// Compiles the rules of a service and replaces the previous ones.
     async fn compile(&self, entries: &Entries, rules: &ServiceRules) {
         let ServiceRules { service, settings, resolved, state, .. } = rules;
+        let (watch, listing) = (Arc::clone(&self.watch), rules.listing);
         match compile(entries, service, &self.datacenter) {
             Ok(None) => {
                 resolved.store(None);
@@ -273,7 +286,7 @@ impl RulesWatch {
             }
             Ok(Some(rules)) => {
                 let skipped: Arc<[String]> = rules.skipped().into();
-                match ResolvedRules::build(rules, settings, &*self.watch) {
+                match ResolvedRules::build(rules, settings, &move |service| watch(service, listing)) {
                     Ok(new) => {
                         // Otherwise calls to a service that was not watched before would find no endpoint.
                         new.ready(SNAPSHOTS_MAX).await;

@@ -84,7 +84,7 @@ impl<B: RequestBody> HttpService<B> {
     /// Builds a client over a balancer, with settings and a retry budget that may be shared.
     #[must_use]
     pub fn with(balancer: Balancer, settings: HttpSettings, budget: Arc<RetryBudget>) -> Self {
-        let destination = Destination::new(balancer, budget);
+        let destination = Destination::dialed_by(&settings.pool.dialer, balancer, budget);
         let upstream = Upstream::new(&settings, Pool::new(settings.pool.clone()));
         let shared = Shared { destination, upstream, other_upstreams: RwLock::default(), settings };
         Self { shared: Arc::new(shared), hash_header: None }

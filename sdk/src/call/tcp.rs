@@ -78,7 +78,7 @@ impl Connector {
     pub fn with(balancer: Balancer, settings: ConnectSettings, budget: Arc<RetryBudget>) -> Self {
         let mut calls = HttpSettings::without_timeout(settings.attempts_max);
         (calls.pool.connect_timeout, calls.pool.dialer) = (settings.timeout, settings.dialer);
-        Self::to(Destination::new(balancer, budget), calls)
+        Self::to(Destination::dialed_by(&calls.pool.dialer, balancer, budget), calls)
     }
 
     pub(super) fn to(destination: Destination, settings: HttpSettings) -> Self {

@@ -19,6 +19,7 @@ use crate::registry::{Api, ApiSettings, RegistryHandle, RegistrySettings, Transp
 use crate::retry::RetryBudget;
 #[cfg(feature = "dns")]
 use crate::watch::DnsSource;
+use crate::watch::last_good_file::Store;
 
 /// Maximum number of load probes that a client sends per second, over all services.
 const PROBES_MAX: u32 = 2_000;
@@ -77,6 +78,12 @@ impl Base {
             probe_budget: Arc::new(ProbeBudget::new(PROBES_MAX, Clock::process())),
             retry_budget: Arc::default(),
         })
+    }
+
+    /// Returns the cache file with a name, if there is a cache.
+    pub(super) fn store(&self, name: &str) -> Option<Store> {
+        let datacenter = self.config.datacenter.as_deref().unwrap_or_default();
+        self.config.cache_dir.as_deref().map(|folder| Store::new(folder, datacenter, name))
     }
 }
 

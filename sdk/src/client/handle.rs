@@ -10,7 +10,7 @@ use tokio_util::sync::DropGuard;
 use tracing::warn;
 
 use super::base::{Base, api_settings};
-use super::watched_services::{WatchedServices, join_group};
+use super::watched_services::{Key, WatchedServices, join_group};
 use crate::balance::{Balancer, BalancerSettings};
 use crate::call::{
     CallSource, CallStats, CallTotals, HttpService, HttpSettings, RulesWatch, ServiceCallStats, ServiceRules,
@@ -22,7 +22,7 @@ use crate::registration::{HeartbeatThread, Registered, RegistrationContext, Serv
 use crate::registry::{Api, HeldPresence, Owner, Presence, RegistryHandle, Transport};
 use crate::request::ServiceClient;
 use crate::retry::RetryBudget;
-use crate::watch::{Watch, WatchHandle, WatchView};
+use crate::watch::{Listing, Watch, WatchHandle, WatchView};
 
 /// Timeout for opening a heartbeat connection. Short, so that the next attempt follows soon where packets are dropped.
 const HEARTBEAT_CONNECT_MAX: Duration = Duration::from_secs(1);
@@ -50,8 +50,8 @@ struct Started {
     rules: OnceLock<(Arc<RulesWatch>, DropGuard)>,
     // Ends the task that sends traffic summaries, which starts with the first watch.
     traffic: OnceLock<DropGuard>,
-    // The rules that calls follow, by lower-case service and settings.
-    followed: Mutex<HashMap<(String, String), Arc<ServiceRules>>>,
+    // The rules that calls follow, by watch and settings.
+    followed: Mutex<HashMap<(Key, String), Arc<ServiceRules>>>,
 }
 
 /// A client as its balancers hold it.
@@ -71,9 +71,15 @@ impl CallSource for Calls {
         }
         let _runtime = runtime.as_ref().map(Handle::enter);
         let (snapshot, settings) = (balancer.snapshot(), balancer.settings());
-        let key = (snapshot.service().to_ascii_lowercase(), format!("{settings:?}"));
-        let follow = || client.rules().follow(snapshot.service(), settings.clone());
+        let listing = client.started.watched.listing_of(balancer);
+        let key = ((listing, snapshot.service().to_ascii_lowercase()), format!("{settings:?}"));
+        let follow = || client.rules().follow(snapshot.service(), settings.clone(), listing);
         Some(Arc::clone(client.started.followed.lock().entry(key).or_insert_with(follow)))
+    }
+
+    fn in_mesh(&self, balancer: &Balancer) -> Result<Balancer, Error> {
+        let _runtime = self.runtime.as_ref().map(Handle::enter);
+        self.client.balancer_in(balancer.snapshot().service(), balancer.settings().clone(), Listing::Mesh)
     }
 
     fn stats(&self, balancer: &Balancer) -> Arc<CallStats> {
@@ -125,7 +131,7 @@ impl Client {
         let config = &self.base.config;
         self.base.traffic.caller.get_or_init(|| service.name().to_owned());
         let heartbeats = self.started.heartbeats.get_or_init(|| self.start_heartbeats()).as_ref();
-        let (started, key) = (Arc::downgrade(&self.started), service.name().to_ascii_lowercase());
+        let (started, key) = (Arc::downgrade(&self.started), (Listing::Plain, service.name().to_ascii_lowercase()));
         let context = RegistrationContext {
             api: heartbeats.map_or(self.api(), |(_, api)| api).clone(),
             backoff: config.backoff,
@@ -183,7 +189,11 @@ impl Client {
     /// # Errors
     /// When the name is invalid, too many services are watched, or the client was shut down.
     pub fn watch(&self, service: &str) -> Result<Watch, Error> {
-        let (key, handle) = self.watch_handle(service)?;
+        self.watch_in(service, Listing::Plain)
+    }
+
+    pub(super) fn watch_in(&self, service: &str, listing: Listing) -> Result<Watch, Error> {
+        let (key, handle) = self.watch_handle(service, listing)?;
         if self.started.watched.keep_recent(&key, &handle) {
             let started = Arc::downgrade(&self.started);
             let expire = async move {
@@ -206,11 +216,19 @@ impl Client {
     /// # Errors
     /// As [`Self::watch`].
     pub fn balancer(&self, service: &str, settings: impl Into<BalancerSettings>) -> Result<Balancer, Error> {
-        let settings = settings.into();
+        self.balancer_in(service, settings.into(), Listing::Plain)
+    }
+
+    pub(super) fn balancer_in(
+        &self,
+        service: &str,
+        settings: BalancerSettings,
+        listing: Listing,
+    ) -> Result<Balancer, Error> {
         settings.check()?;
-        let (key, handle) = self.watch_handle(service)?;
+        let (key, handle) = self.watch_handle(service, listing)?;
         if settings.subset.is_some() {
-            join_group(&self.base, &key, &handle);
+            join_group(&self.base, &key.1, &handle);
         }
         let balancer = handle.balancer(settings);
         self.started.watched.keep(key, handle);
@@ -242,7 +260,8 @@ impl Client {
         http: HttpSettings,
         budget: Arc<RetryBudget>,
     ) -> Result<HttpService<B>, Error> {
-        Ok(HttpService::with(self.balancer(service, settings)?, http, budget))
+        let listing = if http.pool.dialer.is_mesh() { Listing::Mesh } else { Listing::Plain };
+        Ok(HttpService::with(self.balancer_in(service, settings.into(), listing)?, http, budget))
     }
 
     /// Makes calls over a balancer follow this client's rules and count in its metrics.
@@ -257,13 +276,13 @@ impl Client {
         let (rules, _) = self.started.rules.get_or_init(|| {
             // Weak, because the task must not keep the client alive.
             let (base, started) = (Arc::clone(&self.base), Arc::downgrade(&self.started));
-            let watch = move |service: &str| {
+            let watch = move |service: &str, listing| {
                 let started = started.upgrade().ok_or(Error::Closed)?;
-                Client { base: Arc::clone(&base), started, services: Arc::default() }.watch(service)
+                Client { base: Arc::clone(&base), started, services: Arc::default() }.watch_in(service, listing)
             };
             let datacenter = self.base.config.datacenter.clone().unwrap_or_default();
             let patience = self.base.config.discover_timeout;
-            let rules = RulesWatch::new(self.base.registry.clone(), Box::new(watch), datacenter, patience);
+            let rules = RulesWatch::new(self.base.registry.clone(), Arc::new(watch), datacenter, patience);
             let end = self.base.registry.shutdown().child_token();
             self.base.registry.tasks().spawn(Arc::clone(&rules).run(self.base.config.cache_dir.clone(), end.clone()));
             (rules, end.drop_guard())
@@ -277,7 +296,7 @@ impl Client {
         self.started.watched.all_call_stats()
     }
 
-    /// Returns the state of every watch, sorted by service.
+    /// Returns the state of every watch, sorted by service. The endpoints of a service in the mesh follow its instances.
     #[must_use]
     pub fn watches(&self) -> Vec<WatchView> {
         let mut views: Vec<WatchView> = self.started.watched.all().iter().map(|handle| handle.shared.view()).collect();
@@ -300,13 +319,15 @@ impl Client {
     /// Stops updating the balancers of a service. Its watches continue while there are handles.
     pub fn forget(&self, service: &str) {
         let key = service.to_ascii_lowercase();
-        self.started.watched.forget(&key);
-        self.started.followed.lock().retain(|(service, _), _| *service != key);
+        for listing in [Listing::Plain, Listing::Mesh] {
+            self.started.watched.forget(&(listing, key.clone()));
+        }
+        self.started.followed.lock().retain(|((_, service), _), _| *service != key);
         self.services.lock().remove(&key);
     }
 
-    fn watch_handle(&self, service: &str) -> Result<(String, Arc<WatchHandle>), Error> {
-        let handle = self.started.watched.handle(&self.base, service)?;
+    fn watch_handle(&self, service: &str, listing: Listing) -> Result<(Key, Arc<WatchHandle>), Error> {
+        let handle = self.started.watched.handle(&self.base, service, listing)?;
         let config = &self.base.config;
         if config.report_traffic.unwrap_or(config.dialer.is_network()) {
             self.started.traffic.get_or_init(|| self.start_summaries());

@@ -3,7 +3,7 @@
 //! A task reads the counters that calls keep anyway. It sends nothing while there are no calls, and nothing to Consul.
 
 use std::cmp::Reverse;
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
@@ -94,14 +94,18 @@ impl Traffic {
         }
     }
 
-    fn summarize(&self, snapshots: &[Arc<Snapshot>], seen: &mut HashMap<Arc<str>, Seen>) -> TrafficSummary {
+    fn summarize(&self, snapshots: &[Arc<Snapshot>], seen: &mut HashMap<usize, Seen>) -> TrafficSummary {
         let mut summary = TrafficSummary::default();
         summary.caller = self.caller.get().map_or(UNNAMED, String::as_str).to_owned();
         let mut before = std::mem::take(seen);
+        let mut services: BTreeMap<String, ServiceCalls> = BTreeMap::new();
+        // A service has two watches if it is called through the mesh.
         for snapshot in snapshots {
-            let mut of_service = before.remove(snapshot.service()).unwrap_or_default();
-            let mut calls = of_service.advance(snapshot);
-            seen.insert(Arc::clone(snapshot.service()), of_service);
+            let watch = Arc::as_ptr(snapshot.ejections()).addr();
+            let calls = services.entry(snapshot.service().to_ascii_lowercase()).or_default();
+            seen.entry(watch).or_insert(before.remove(&watch).unwrap_or_default()).advance(snapshot, calls);
+        }
+        for mut calls in services.into_values() {
             self.sources.lock().iter_mut().for_each(|source| source.advance(&mut calls));
             if calls.calls > 0 || calls.errors + calls.unanswered > 0 {
                 summary.services.push(calls);
@@ -133,13 +137,13 @@ impl Source {
 }
 
 impl Seen {
-    /// Returns the calls since the last summary, with ejected endpoints first, then the failing and the most called.
-    fn advance(&mut self, snapshot: &Snapshot) -> ServiceCalls {
+    /// Adds the calls since the last summary, with ejected endpoints first, then the failing and the most called.
+    fn advance(&mut self, snapshot: &Snapshot, service: &mut ServiceCalls) {
         let mut before = std::mem::take(&mut self.endpoints);
         if !std::mem::replace(&mut self.state, Arc::downgrade(snapshot.ejections())).ptr_eq(&self.state) {
             before.clear();
         }
-        let (mut service, mut listed) = (ServiceCalls::default(), Vec::new());
+        let mut listed = Vec::new();
         service.service = snapshot.service().to_string();
         for member in snapshot.members() {
             let (stats, mut row) = (member.stats(), EndpointCalls::default());
@@ -165,7 +169,6 @@ impl Seen {
             (row.id, row.node) = (endpoint.id().to_owned(), endpoint.node().to_owned());
             service.endpoints.push(row);
         }
-        service
     }
 }
 

@@ -1,7 +1,7 @@
 //! The services that a client watches, and the balancers and counters over them. Each service has one handle,
 //! regardless of the number of callers.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Weak};
 
 use callboard_proto::ServiceName;
@@ -15,70 +15,74 @@ use crate::error::Error;
 use crate::net::Dialer;
 use crate::peers::ClientGroup;
 use crate::watch::last_good_file::Store;
-use crate::watch::{FallbackSource, Probing, ServiceLoop, ServiceState, WatchHandle};
+use crate::watch::{FallbackSource, Listing, Probing, ServiceLoop, ServiceState, WatchHandle, mesh_endpoints};
+
+/// Identifies a watch, with the lower-case name of its service.
+pub(super) type Key = (Listing, String);
 
 #[derive(Default)]
 pub(super) struct WatchedServices(Mutex<Services>);
 
 #[derive(Default)]
 struct Services {
-    // By lower-case name.
-    live: HashMap<String, Weak<WatchHandle>>,
+    live: BTreeMap<Key, Weak<WatchHandle>>,
     // Services that were watched lately. Their statistics stay for a while after the last handle is dropped.
-    recent: HashMap<String, Arc<WatchHandle>>,
+    recent: HashMap<Key, Arc<WatchHandle>>,
     // Services with balancers. A balancer cannot report that it is dropped, so these are watched until they are
     // forgotten.
-    kept: HashMap<String, Arc<WatchHandle>>,
+    kept: HashMap<Key, Arc<WatchHandle>>,
     // By service and policy. Kept after the last caller is gone, so that every call is reported.
     calls: HashMap<(Arc<str>, &'static str), Arc<CallStats>>,
 }
 
 impl WatchedServices {
-    /// Returns the lower-case name of a service and its handle. The first call starts the watch.
+    /// Returns the key of a service and its handle. The first call starts the watch.
     ///
     /// # Errors
     /// When the name is invalid, too many services are watched, or the client was shut down.
-    pub(super) fn handle(&self, base: &Arc<Base>, service: &str) -> Result<(String, Arc<WatchHandle>), Error> {
+    pub(super) fn handle(
+        &self,
+        base: &Base,
+        service: &str,
+        listing: Listing,
+    ) -> Result<(Key, Arc<WatchHandle>), Error> {
         let service = ServiceName::parse(service).map_err(|source| Error::Name { doing: "watching", source })?;
-        let key = service.folded().to_string();
         let mut services = self.0.lock();
         // Checked under the lock, which a shutdown takes after it has closed the registry.
         base.registry.ensure_open()?;
-        if let Some(handle) = services.live.get(&key).and_then(Weak::upgrade) {
-            return Ok((key, handle));
-        }
-        if services.live.len() >= base.config.watches_max {
-            services.recent.clear();
-        }
-        services.live.retain(|_, handle| handle.strong_count() > 0);
-        if services.live.len() >= base.config.watches_max {
-            return Err(Error::Bound { what: "services watched at once", max: base.config.watches_max });
-        }
-        let handle = Arc::new(start_watch(base, service, &key));
+        let (key, handle) = services.handle(base, &service, listing)?;
         if base.config.shared_ejection.is_some() {
-            join_group(base, &key, &handle);
+            join_group(base, &key.1, &handle);
         }
-        services.live.insert(key.clone(), Arc::downgrade(&handle));
         Ok((key, handle))
     }
 
-    /// Returns the handle of a watched service, by its lower-case name.
-    pub(super) fn find(&self, key: &str) -> Option<Arc<WatchHandle>> {
+    /// Returns which endpoints a balancer picks from.
+    pub(super) fn listing_of(&self, balancer: &Balancer) -> Listing {
+        let snapshot = balancer.snapshot();
+        match self.find(&(Listing::Mesh, snapshot.service().to_ascii_lowercase())) {
+            Some(mesh) if Arc::ptr_eq(mesh.shared.newest().ejections(), snapshot.ejections()) => Listing::Mesh,
+            _ => Listing::Plain,
+        }
+    }
+
+    /// Returns the handle of a watched service.
+    pub(super) fn find(&self, key: &Key) -> Option<Arc<WatchHandle>> {
         self.0.lock().live.get(key)?.upgrade()
     }
 
-    /// Returns the handles of all watched services.
+    /// Returns the handles of all watches, those of the mesh last.
     pub(super) fn all(&self) -> Vec<Arc<WatchHandle>> {
         self.0.lock().live.values().filter_map(Weak::upgrade).collect()
     }
 
     /// Keeps a service watched for a while. Returns whether [`Self::expire`] has to end that.
-    pub(super) fn keep_recent(&self, key: &str, handle: &Arc<WatchHandle>) -> bool {
-        self.0.lock().recent.insert(key.to_owned(), Arc::clone(handle)).is_none()
+    pub(super) fn keep_recent(&self, key: &Key, handle: &Arc<WatchHandle>) -> bool {
+        self.0.lock().recent.insert(key.clone(), Arc::clone(handle)).is_none()
     }
 
     /// Ends the watch of a service that nothing else uses. Returns whether it did.
-    pub(super) fn expire(&self, key: &str) -> bool {
+    pub(super) fn expire(&self, key: &Key) -> bool {
         let services = &mut self.0.lock();
         let unused = services.recent.get(key).is_none_or(|handle| Arc::strong_count(handle) == 1);
         if unused {
@@ -88,11 +92,11 @@ impl WatchedServices {
     }
 
     /// Keeps a service watched until it is forgotten.
-    pub(super) fn keep(&self, key: String, handle: Arc<WatchHandle>) {
+    pub(super) fn keep(&self, key: Key, handle: Arc<WatchHandle>) {
         self.0.lock().kept.insert(key, handle);
     }
 
-    pub(super) fn forget(&self, key: &str) {
+    pub(super) fn forget(&self, key: &Key) {
         let services = &mut self.0.lock();
         services.kept.remove(key);
         services.recent.remove(key);
@@ -131,29 +135,82 @@ impl WatchedServices {
     }
 }
 
-/// Starts the tasks that watch a service. They end with the handle.
-fn start_watch(base: &Base, service: ServiceName, key: &str) -> WatchHandle {
-    let Base { registry, config, .. } = base;
-    let snapshot = Snapshot::empty_with(service.as_str(), config.ejection.clone(), config.clock.clone());
-    let shared = Arc::new(ServiceState::new(snapshot, config.zone.clone()).with_patience(config.discover_timeout));
-    let datacenter = config.datacenter.as_deref().unwrap_or_default();
-    let store = config.cache_dir.as_deref().map(|folder| Store::new(folder, datacenter, key));
-    let listed = config.statics.get(key).cloned().unwrap_or_default();
+impl Services {
+    fn handle(
+        &mut self,
+        base: &Base,
+        service: &ServiceName,
+        listing: Listing,
+    ) -> Result<(Key, Arc<WatchHandle>), Error> {
+        let key = (listing, service.folded().to_string());
+        if let Some(handle) = self.live.get(&key).and_then(Weak::upgrade) {
+            return Ok((key, handle));
+        }
+        let handle = Arc::new(match listing {
+            Listing::Plain => {
+                self.make_room(base.config.watches_max)?;
+                watch_instances(base, service, &key.1)
+            }
+            Listing::Mesh => watch_mesh(base, service, self.handle(base, service, Listing::Plain)?.1),
+        });
+        base.registry.tasks().spawn_until(&handle.ended, crate::watch::tick(Arc::clone(&handle.shared)));
+        self.live.insert(key.clone(), Arc::downgrade(&handle));
+        Ok((key, handle))
+    }
+
+    /// A service counts once, because a watch of the mesh includes that of the instances.
+    fn make_room(&mut self, max: usize) -> Result<(), Error> {
+        let is_full = |live: &BTreeMap<Key, _>| live.keys().filter(|key| key.0 == Listing::Plain).count() >= max;
+        if is_full(&self.live) {
+            self.recent.clear();
+        }
+        self.live.retain(|_, handle| handle.strong_count() > 0);
+        if is_full(&self.live) { Err(Error::Bound { what: "services watched at once", max }) } else { Ok(()) }
+    }
+}
+
+/// Starts the task that watches the instances of a service. It ends with the handle.
+fn watch_instances(base: &Base, service: &ServiceName, key: &str) -> WatchHandle {
+    let (handle, store) = (empty_handle(base, service), base.store(key));
+    let listed = base.config.statics.get(key).cloned().unwrap_or_default();
     let fallback = FallbackSource::new(service.clone(), store.clone(), listed);
     #[cfg(feature = "dns")]
     let fallback = fallback.with_dns(base.dns.clone());
+    base.registry.tasks().spawn_until(&handle.ended, service_loop(base, service, &handle, store).run(fallback));
+    handle
+}
+
+/// Starts the tasks that watch the endpoints of a service in the mesh. They end with the handle.
+fn watch_mesh(base: &Base, service: &ServiceName, instances: Arc<WatchHandle>) -> WatchHandle {
+    let (connect, joined) = (empty_handle(base, service), empty_handle(base, service));
+    let (store, tasks) = (base.store(&format!("mesh/endpoints/{service}")), base.registry.tasks());
+    let fallback = FallbackSource::new(service.clone(), store.clone(), Vec::new()).accepting_empty();
+    tasks.spawn_until(&connect.ended, service_loop(base, service, &connect, store).connect().run(fallback));
+    tasks.spawn_until(
+        &joined.ended,
+        mesh_endpoints::join(Arc::clone(&joined.shared), instances, connect, tasks.clone()),
+    );
+    joined
+}
+
+fn empty_handle(base: &Base, service: &ServiceName) -> WatchHandle {
+    let Base { registry, config, .. } = base;
+    let snapshot = Snapshot::empty_with(service.as_str(), config.ejection.clone(), config.clock.clone());
+    let shared = Arc::new(ServiceState::new(snapshot, config.zone.clone()).with_patience(config.discover_timeout));
+    let end = registry.shutdown().child_token();
+    let probing = Probing { tasks: registry.tasks().clone(), budget: Arc::clone(&base.probe_budget) };
+    WatchHandle { shared, ended: end.clone(), _end: Some(end.drop_guard()), probing: Some(probing) }
+}
+
+fn service_loop(base: &Base, service: &ServiceName, handle: &WatchHandle, store: Option<Store>) -> ServiceLoop {
+    let Base { registry, config, .. } = base;
     let endpoint_dialer = match (&config.mass_removal_dialer, &config.dialer) {
         (Some(dialer), _) => Some(dialer.clone()),
         (None, Dialer::Memory(_)) => None,
         // Endpoints are dialed without TLS, regardless of what the registry's servers use.
         (None, _) => Some(Dialer::Tcp),
     };
-    let end = registry.shutdown().child_token();
-    let watch = ServiceLoop::new(service, registry, Arc::clone(&shared), store, config.mass_removal, endpoint_dialer);
-    registry.tasks().spawn_until(&end, watch.run(fallback));
-    registry.tasks().spawn_until(&end, crate::watch::tick(Arc::clone(&shared)));
-    let probing = Probing { tasks: registry.tasks().clone(), budget: Arc::clone(&base.probe_budget) };
-    WatchHandle { shared, ended: end.clone(), _end: Some(end.drop_guard()), probing: Some(probing) }
+    ServiceLoop::new(service.clone(), registry, Arc::clone(&handle.shared), store, config.mass_removal, endpoint_dialer)
 }
 
 /// Joins the group of the service's clients for as long as the service is watched.

@@ -90,6 +90,11 @@ impl Credentials {
         own.into_iter().chain(self.trusted().iter().flat_map(|trust| trust.shown.clone())).collect()
     }
 
+    /// Returns the certificate of the service, followed by its intermediate certificates.
+    pub(super) fn chain(&self) -> Vec<CertificateDer<'static>> {
+        self.certificate.load().as_ref().map(|own| own.cert.clone()).unwrap_or_default()
+    }
+
     pub(super) fn trusted(&self) -> Option<Arc<Trust>> {
         self.trust.load_full()
     }

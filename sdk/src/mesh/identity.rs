@@ -3,25 +3,21 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use callboard_proto::api::connect::{AuthorizeAnswer, AuthorizeRequest, CaRoots, LeafShown};
-use callboard_proto::api::query::escape;
+use callboard_proto::api::connect::{AuthorizeAnswer, AuthorizeRequest};
 use callboard_proto::intention::ServiceId;
 use http::Method;
-use rustls::ServerConfig;
-use rustls::crypto::ring;
-use serde::de::DeserializeOwned;
 use tokio::net::TcpStream;
-use tokio_rustls::TlsAcceptor;
-use tracing::warn;
 
-use super::credentials::{Certificate, Credentials};
+use super::credentials::Certificate;
 use super::intentions::Intentions;
-use super::peer_verifier::{PeerVerifier, spiffe_id};
+use super::peer_verifier::spiffe_id;
+use super::renewal::Renewals;
+use super::settings::Settings;
 use super::stream::MeshStream;
-use crate::error::{Cause, Error, chain};
-use crate::net::{Tls, versions};
+use crate::error::{Error, chain};
+use crate::net::Tls;
 use crate::registry::{Idempotency, RegistryHandle, decode, encode};
-use crate::watch::{BlockingQuery, QueryLoop, Update, WatchedValue, query_settings};
+use crate::watch::last_good_file::Store;
 
 /// How long a TLS handshake may take.
 const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
@@ -49,84 +45,46 @@ pub struct Mesh {
 struct Shared {
     service: String,
     registry: RegistryHandle,
-    credentials: Arc<Credentials>,
-    acceptor: TlsAcceptor,
-    // The tasks that renew the credentials.
-    _renewals: [WatchedValue<Renewal>; 2],
-}
-
-/// The state of the certificate, or of the roots.
-#[derive(Debug, Default)]
-struct Renewal {
-    is_known: bool,
-    error: Option<Arc<Error>>,
-}
-
-impl Renewal {
-    fn is_decided(&self) -> bool {
-        self.is_known || self.error.as_ref().is_some_and(|error| error.is_refusal())
-    }
+    settings: Arc<Settings>,
+    _renewals: Renewals,
 }
 
 impl Mesh {
-    /// Waits until the certificate and the roots are known.
-    pub(crate) async fn start(registry: RegistryHandle, service: &str, patience: Duration) -> Result<Self, Error> {
-        let credentials = Arc::<Credentials>::default();
-        let (own, trusting) = (Arc::clone(&credentials), Arc::clone(&credentials));
-        let path = format!("/v1/agent/connect/ca/leaf/{}", escape(service));
-        let leaf = follow(&registry, path, move |leaf: &LeafShown| own.renew(leaf))?;
-        let path = "/v1/agent/connect/ca/roots".to_owned();
-        let roots = follow(&registry, path, move |roots: &CaRoots| trusting.trust(roots))?;
-        let mut renewals = [leaf, roots];
-        for renewal in &mut renewals {
-            // After the timeout, the state says what is missing.
-            let _ = tokio::time::timeout(patience, renewal.wait_for(Renewal::is_decided)).await;
-            let state = renewal.current();
-            if !state.is_known {
-                let cause =
-                    state.error.as_ref().map_or_else(|| "no response in time".to_owned(), |error| chain(&**error));
-                let doing = format!("getting the certificate of service {service}");
-                return Err(Error::Answer { doing, source: cause.into() });
-            }
-        }
-        let provider = ring::default_provider();
-        let verifier =
-            PeerVerifier { credentials: Arc::clone(&credentials), expected: None, provider: provider.clone() };
-        let config = ServerConfig::builder_with_provider(Arc::new(provider)).with_safe_default_protocol_versions();
-        let mut config = config
-            .map_err(|error| Error::Config { setting: "tls", reason: error.to_string() })?
-            .with_client_cert_verifier(Arc::new(verifier))
-            .with_cert_resolver(Arc::clone(&credentials) as _);
-        config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-        let acceptor = TlsAcceptor::from(Arc::new(config));
-        let service = service.to_owned();
-        Ok(Self { shared: Arc::new(Shared { service, registry, credentials, acceptor, _renewals: renewals }) })
+    /// Waits until the certificate, the roots and the settings are known. `store` returns the cache file with a name.
+    pub(crate) async fn start(
+        registry: RegistryHandle,
+        service: &str,
+        store: impl Fn(&str) -> Option<Store>,
+        patience: Duration,
+    ) -> Result<Self, Error> {
+        let settings = Arc::default();
+        let renewals = Renewals::start(&registry, service, &settings, store, patience).await?;
+        Ok(Self { shared: Arc::new(Shared { service: service.to_owned(), registry, settings, _renewals: renewals }) })
+    }
+
+    /// Returns the current config entry `mesh`; null if there is none.
+    pub(crate) fn entry(&self) -> Arc<serde_json::Value> {
+        self.shared.settings.entry()
     }
 
     /// Returns TLS for calls to a service, which must present a certificate for this name. Where the registry's rules lead
     /// calls to another service, that one must present a certificate for its own name.
     ///
+    /// Calls with it go to the endpoints of [`crate::Client::watch_mesh`], if their balancer is from
+    /// [`crate::Client::balancer`].
+    ///
     /// # Errors
-    /// [`Error::Config`] when the TLS library cannot be set up.
+    /// None at present: TLS settings of the mesh that cannot be met fail each connection, until they change.
     pub fn calls_to(&self, service: &str) -> Result<Tls, Error> {
-        let credentials = Arc::clone(&self.shared.credentials);
-        let provider = ring::default_provider();
-        let builder = versions(provider.clone());
-        let builder = builder.map_err(|error| Error::Config { setting: "tls", reason: error.to_string() })?;
         // The handle keeps the certificate renewed for as long as calls use it.
         let mesh = self.clone();
-        let verifier = move |service: &str| {
-            let (credentials, provider) = (Arc::clone(&mesh.shared.credentials), provider.clone());
-            Arc::new(PeerVerifier { credentials, expected: Some(service.to_owned()), provider }) as _
-        };
-        let config = builder.dangerous().with_custom_certificate_verifier(verifier(service));
-        Ok(Tls::with_verifiers(config.with_client_cert_resolver(credentials), verifier))
+        Ok(Tls::in_mesh(service, move |service| mesh.shared.settings.calling(service)))
     }
 
     /// Returns the certificate of the service, followed by the trusted roots.
     #[must_use]
     pub fn certificates(&self) -> Vec<Certificate> {
-        self.shared.credentials.shown()
+        self.shared.settings.credentials.shown()
     }
 
     /// Follows the intentions for the service, to decide about each request of the callers that [`Self::authenticate`]
@@ -167,7 +125,7 @@ impl Mesh {
     /// # Errors
     /// [`Error::CallerRefused`] when the handshake fails. The connection is closed then.
     pub async fn authenticate(&self, stream: TcpStream) -> Result<MeshStream, Error> {
-        let handshake = tokio::time::timeout(HANDSHAKE_MAX, self.shared.acceptor.accept(stream)).await;
+        let handshake = tokio::time::timeout(HANDSHAKE_MAX, self.shared.settings.accept(stream)).await;
         let stream = handshake
             .map_err(|_| self.refused(format!("no TLS handshake within {HANDSHAKE_MAX:?}")))?
             .map_err(|error| self.refused(chain(&error)))?;
@@ -182,30 +140,4 @@ impl std::fmt::Debug for Mesh {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Mesh").field("service", &self.shared.service).finish_non_exhaustive()
     }
-}
-
-/// Applies every new value of a path.
-fn follow<T: DeserializeOwned + Send + 'static>(
-    registry: &RegistryHandle,
-    path: String,
-    apply: impl Fn(&T) -> Result<(), Cause> + Send + 'static,
-) -> Result<WatchedValue<Renewal>, Error> {
-    let query = BlockingQuery::new(query_settings(registry));
-    let query = QueryLoop::json(registry, path.clone(), query);
-    WatchedValue::start(registry, query, Renewal::default(), move |old: &Arc<Renewal>, update: Update<Option<T>>| {
-        let result = match update {
-            Update::Changed(Some(value)) => {
-                apply(&value).map_err(|source| Error::Answer { doing: format!("GET {path}"), source })
-            }
-            Update::Changed(None) | Update::Unchanged => return None,
-            Update::Failed(error) => Err(error),
-        };
-        Some(match result {
-            Ok(()) => Renewal { is_known: true, error: None },
-            Err(error) => {
-                warn!(path, error = chain(&error), "could not renew certificates; keeping the previous ones");
-                Renewal { is_known: old.is_known, error: Some(Arc::new(error)) }
-            }
-        })
-    })
 }

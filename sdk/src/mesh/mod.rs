@@ -9,6 +9,8 @@ mod credentials;
 mod identity;
 mod intentions;
 mod peer_verifier;
+mod renewal;
+mod settings;
 mod stream;
 
 pub use credentials::Certificate;

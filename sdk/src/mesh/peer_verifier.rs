@@ -29,7 +29,7 @@ pub(super) fn spiffe_id(certificate: &CertificateDer<'_>) -> Option<String> {
 }
 
 impl PeerVerifier {
-    fn verify(
+    pub(super) fn verify(
         &self,
         certificate: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],

@@ -4,7 +4,7 @@
 //! call is missing. Retries and refusals of the retry budget are counted when they happen, not here.
 
 use std::collections::{HashMap, HashSet};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use metrics::{Counter, counter, gauge};
@@ -17,7 +17,7 @@ use crate::balance::Balancer;
 use crate::call::{CallCounts, ServiceCallStats};
 use crate::catalog::Snapshot;
 use crate::client::Client;
-use crate::endpoint::{EndpointKey, EndpointStats};
+use crate::endpoint::{EjectionState, EndpointKey, EndpointStats};
 use crate::error::Reason;
 
 /// Reports on balancers: called by [`Client::report_metrics`], or by the program.
@@ -36,7 +36,8 @@ use crate::error::Reason;
 /// ```
 #[derive(Debug, Default)]
 pub struct Reporter {
-    services: HashMap<Arc<str>, Service>,
+    // By the address of a watch's state. A service has two watches if it is called through the mesh.
+    services: HashMap<usize, Service>,
     // One entry for each set of counters.
     calls: Vec<(ServiceCallStats, CallCounts)>,
 }
@@ -44,6 +45,8 @@ pub struct Reporter {
 /// The values last reported for a service.
 #[derive(Debug, Default)]
 struct Service {
+    /// Keeps the address from being used again.
+    state: Weak<EjectionState>,
     endpoints: HashMap<EndpointKey, Reported>,
     ejections: u64,
 }
@@ -70,21 +73,26 @@ impl Reporter {
     /// balancers it has. Pass the same balancers each time: a service that is missing once is forgotten, and its
     /// counters start again.
     pub fn report(&mut self, balancers: &[Balancer]) {
-        let mut services: HashMap<Arc<str>, Arc<Snapshot>> = HashMap::new();
+        let (mut watches, mut in_flight) = (HashSet::new(), HashMap::<_, f64>::new());
         for balancer in balancers {
             let snapshot = balancer.snapshot();
             let (service, policy) = (Arc::clone(snapshot.service()), balancer.policy().name());
             gauge!(SNAPSHOT_AGE, "service" => Arc::clone(&service), "policy" => policy)
                 .set(balancer.age().as_secs_f64());
-            services.insert(service, snapshot);
+            let watch = Arc::as_ptr(snapshot.ejections()).addr();
+            if watches.insert(watch) {
+                *in_flight.entry(service).or_default() += self.report_watch(watch, &snapshot);
+            }
         }
-        self.services.retain(|service, _| services.contains_key(service));
-        for (service, snapshot) in services {
-            self.report_service(service, &snapshot);
+        self.services.retain(|watch, _| watches.contains(watch));
+        for (service, calls) in in_flight {
+            gauge!(IN_FLIGHT, "service" => service).set(calls);
         }
     }
 
-    fn report_service(&mut self, service: Arc<str>, snapshot: &Snapshot) {
+    /// Returns the number of calls in flight.
+    fn report_watch(&mut self, watch: usize, snapshot: &Snapshot) -> f64 {
+        let service = Arc::clone(snapshot.service());
         let healthy = snapshot.eligible_len() as usize;
         let states = [
             ("healthy", healthy),
@@ -95,7 +103,8 @@ impl Reporter {
             gauge!(ENDPOINTS, "service" => Arc::clone(&service), "state" => state).set(count as f64);
         }
         let listed: HashSet<EndpointKey> = snapshot.members().iter().map(|member| member.stats().key()).collect();
-        let of_service = self.services.entry(Arc::clone(&service)).or_default();
+        let of_service = self.services.entry(watch).or_default();
+        of_service.state = Arc::downgrade(snapshot.ejections());
         let ejections = counter!(EJECTIONS, "service" => Arc::clone(&service));
         add(&ejections, &mut of_service.ejections, snapshot.ejections().ejections());
         let reported = &mut of_service.endpoints;
@@ -117,7 +126,7 @@ impl Reporter {
             in_flight += now_in_flight;
             now_in_flight > 0 || listed.contains(key)
         });
-        gauge!(IN_FLIGHT, "service" => service).set(in_flight as f64);
+        in_flight as f64
     }
 }
 

@@ -64,6 +64,15 @@ impl Dialer {
         !matches!(self, Dialer::Memory(_))
     }
 
+    /// Returns whether connections use the mesh's mutual TLS.
+    pub(crate) fn is_mesh(&self) -> bool {
+        match self {
+            #[cfg(feature = "tls")]
+            Dialer::Tls(tls) => tls.is_mesh(),
+            Dialer::Tcp | Dialer::Memory(_) => false,
+        }
+    }
+
     /// Returns whether a connection is accepted in time. The connection is closed immediately.
     pub(crate) async fn accepts(&self, authority: &str, socket: Option<SocketAddr>, timeout: Duration) -> bool {
         matches!(tokio::time::timeout(timeout, self.dial(authority, socket)).await, Ok(Ok(_)))

@@ -7,7 +7,6 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use rustls::client::Resumption;
 use rustls::client::danger::{ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::pem::PemObject;
@@ -152,11 +151,12 @@ pub struct Tls {
 #[derive(Clone)]
 enum Source {
     Files(Arc<TlsFiles>),
-    Mesh(Arc<ClientConfig>, Arc<ServiceVerifiers>),
+    /// With the name of the called service.
+    Mesh(Arc<str>, Arc<MeshConfig>),
 }
 
-/// Makes the verifier for the certificates of a service.
-type ServiceVerifiers = dyn Fn(&str) -> Arc<dyn ServerCertVerifier> + Send + Sync;
+/// Makes the configuration for one connection to a service.
+type MeshConfig = dyn Fn(&str) -> io::Result<ClientConfig> + Send + Sync;
 
 impl std::fmt::Debug for Tls {
     // The configuration holds the private key, so it is not shown.
@@ -176,22 +176,22 @@ impl Tls {
         options.follow(TlsOptions::config)
     }
 
-    /// Wraps a configuration that verifies the service in the certificate, not the name of the server.
-    pub(crate) fn with_verifiers(
-        config: ClientConfig,
-        verifiers: impl Fn(&str) -> Arc<dyn ServerCertVerifier> + Send + Sync + 'static,
+    /// Uses configurations that verify the service in the certificate, not the name of the server.
+    pub(crate) fn in_mesh(
+        service: &str,
+        config: impl Fn(&str) -> io::Result<ClientConfig> + Send + Sync + 'static,
     ) -> Self {
-        Self { source: Source::Mesh(Arc::new(config), Arc::new(verifiers)), server_name: None }
+        Self { source: Source::Mesh(service.into(), Arc::new(config)), server_name: None }
+    }
+
+    pub(super) fn is_mesh(&self) -> bool {
+        matches!(self.source, Source::Mesh(..))
     }
 
     /// Returns the TLS configuration for another service, to which rules lead calls.
     pub(super) fn for_service(&self, service: &str) -> Self {
-        let Source::Mesh(config, verifiers) = &self.source else { return self.clone() };
-        let mut config = ClientConfig::clone(config);
-        config.dangerous().set_certificate_verifier(verifiers(service));
-        // A resumed session is not verified again.
-        config.resumption = Resumption::default();
-        Self { source: Source::Mesh(Arc::new(config), Arc::clone(verifiers)), server_name: None }
+        let Source::Mesh(_, config) = &self.source else { return self.clone() };
+        Self { source: Source::Mesh(service.into(), Arc::clone(config)), server_name: None }
     }
 
     /// Performs the TLS handshake and returns the certificates of the server.
@@ -214,7 +214,7 @@ impl Tls {
         };
         let config = match self.source.clone() {
             Source::Files(files) => tokio::task::spawn_blocking(move || files.current()).await?,
-            Source::Mesh(config, _) => config,
+            Source::Mesh(service, config) => Arc::new(config(&service)?),
         };
         TlsConnector::from(config).connect(name, stream).await
     }

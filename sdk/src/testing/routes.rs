@@ -129,6 +129,13 @@ fn catalog(state: &State, call: &Call<'_>) -> Option<Reply> {
         let reply = Reply::json(&rows).at(state.service_index(&service));
         return Some(if of_service(state, &service).next().is_none() { reply.absent() } else { reply });
     }
+    if let Some(service) = call.after("/v1/health/connect/") {
+        let serves =
+            |row: &&Row| row.instance.mesh_service().is_some_and(|name| name.as_str().eq_ignore_ascii_case(&service));
+        let rows: Vec<_> = state.rows.values().filter(serves).map(|row| entry(row, &datacenter)).collect();
+        let indexes = rows.iter().map(|row| state.service_index(row.service.service.as_str()));
+        return Some(Reply::json(&rows).at(indexes.fold(state.services_index(), Ord::max)));
+    }
     if let Some(service) = call.after("/v1/catalog/service/") {
         let rows = of_service(state, &service).map(|row| CatalogService::of(&row.node, &row.instance, &datacenter));
         return Some(Reply::json(&rows.collect::<Vec<_>>()).at(state.service_index(&service)));

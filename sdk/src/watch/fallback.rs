@@ -61,6 +61,7 @@ pub(crate) struct FallbackSource {
     resolved: Option<Instant>,
     static_endpoints: Vec<Endpoint>,
     used: Option<Origin>,
+    accepts_empty: bool,
 }
 
 impl FallbackSource {
@@ -75,7 +76,13 @@ impl FallbackSource {
             resolved: None,
             static_endpoints,
             used: None,
+            accepts_empty: false,
         }
+    }
+
+    /// Uses the cache file even if it lists no endpoint.
+    pub(crate) fn accepting_empty(self) -> Self {
+        Self { accepts_empty: true, ..self }
     }
 
     #[cfg(feature = "dns")]
@@ -130,7 +137,7 @@ impl FallbackSource {
 
     async fn read_file(&self, reading: Reading) -> Option<FallbackEndpoints> {
         match reading.await.ok()? {
-            Ok(Some((file, Ok(endpoints)))) if !endpoints.is_empty() => Some(FallbackEndpoints {
+            Ok(Some((file, Ok(endpoints)))) if self.accepts_empty || !endpoints.is_empty() => Some(FallbackEndpoints {
                 endpoints,
                 origin: Origin::File,
                 index: file.index.0,

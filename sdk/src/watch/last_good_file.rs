@@ -6,7 +6,6 @@
 
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
@@ -148,7 +147,33 @@ impl Store {
     /// # Errors
     /// When the file cannot be read, or is damaged.
     pub fn load(&self) -> Result<Option<LastGood>, StoreError> {
-        match std::fs::read(&self.path) {
+        self.decode(std::fs::read(&self.path))
+    }
+
+    /// Reads a file on which security depends; none if it does not exist.
+    ///
+    /// # Errors
+    /// As [`Self::load`], and when another user owns the file or has access to it.
+    #[cfg(feature = "tls")]
+    pub(crate) fn load_private(&self) -> Result<Option<LastGood>, StoreError> {
+        use std::io::Read as _;
+        use std::os::unix::fs::MetadataExt as _;
+        let read = || {
+            let mut file = std::fs::File::open(&self.path)?;
+            let metadata = file.metadata()?;
+            let (owner, mode) = (metadata.uid(), metadata.mode() & 0o777);
+            if owner != rustix::process::geteuid().as_raw() || mode & 0o077 != 0 {
+                let reason = format!("it has owner {owner} and mode {mode:o}, but must be private to this user");
+                return Err(io::Error::new(io::ErrorKind::PermissionDenied, reason));
+            }
+            let mut bytes = Vec::new();
+            file.read_to_end(&mut bytes).map(|_| bytes)
+        };
+        self.decode(read())
+    }
+
+    fn decode(&self, read: io::Result<Vec<u8>>) -> Result<Option<LastGood>, StoreError> {
+        match read {
             Ok(file) => LastGood::decode(file, &self.path).map(Some),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             Err(source) => Err(StoreError::Io { doing: "reading", path: self.path.clone(), source }),
@@ -165,15 +190,17 @@ impl Store {
             move |source| StoreError::Io { doing, path, source }
         };
         if let Some(folder) = self.path.parent() {
-            std::fs::create_dir_all(folder).map_err(io("creating", folder))?;
+            let mut builder = std::fs::DirBuilder::new();
+            #[cfg(unix)]
+            std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
+            builder.recursive(true).create(folder).map_err(io("creating", folder))?;
         }
         // Several processes may share the directory, and several clients a process.
-        static WRITES: AtomicU64 = AtomicU64::new(0);
-        let turn = WRITES.fetch_add(1, Ordering::Relaxed);
-        let temporary = self.path.with_extension(format!("{}-{turn}.tmp", std::process::id()));
+        let temporary = self.path.with_extension(format!("{}-{:x}.tmp", std::process::id(), fastrand::u64(..)));
         let write = || {
             let mut options = std::fs::OpenOptions::new();
-            options.write(true).create(true).truncate(true);
+            // An existing file would keep its owner and mode.
+            options.write(true).create_new(true);
             // The catalog may be visible only with a token.
             #[cfg(unix)]
             std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);

@@ -7,7 +7,7 @@ use callboard_proto::api::health::ServiceEntry;
 use callboard_proto::check::AggregatedStatus;
 use callboard_proto::instance::STARTED_META;
 
-use crate::endpoint::{Endpoint, Health};
+use crate::endpoint::{Endpoint, Health, Proxied};
 use crate::load::PROBE_META;
 
 /// The metadata key that names the zone, of the instance or else of its node.
@@ -50,6 +50,12 @@ pub fn endpoint(entry: &ServiceEntry) -> Endpoint {
         .with_meta(meta);
     if !service.socket_path.is_empty() {
         endpoint = endpoint.at_path(&service.socket_path);
+    }
+    if &*service.kind == "connect-proxy" {
+        let id = service.proxy["DestinationServiceID"].as_str().filter(|id| !id.is_empty());
+        let port = service.proxy["LocalServicePort"].as_u64().filter(|port| *port != 0);
+        let proxied = id.map(|id| Proxied::Id(id.to_owned())).or(port.map(Proxied::Port));
+        endpoint.proxied = Some(Box::new(proxied.unwrap_or(Proxied::Any)));
     }
     if let Some(seconds) = started {
         endpoint = endpoint.started_at(seconds);

@@ -29,7 +29,7 @@ use super::service_state::{Origin, ServiceState};
 use crate::catalog::{Change, Member, Snapshot};
 use crate::endpoint::Endpoint;
 use crate::error::{Error, chain};
-use crate::net::Dialer;
+use crate::net::{Dialer, Tasks};
 use crate::registry::{ApiResponse, Followed, RegistryHandle, read_meta, response_meta};
 
 /// How long subscribers, and the next query, wait for the pickers of a new snapshot.
@@ -46,6 +46,7 @@ pub(crate) struct ServiceLoop {
     removal_guard: MassRemovalGuard,
     removal_check: RemovalCheck,
     changes: Option<ChangeStream>,
+    is_connect: bool,
 }
 
 /// A usable response.
@@ -75,14 +76,21 @@ impl ServiceLoop {
             removal_guard: MassRemovalGuard::new(removal),
             removal_check: RemovalCheck::new(endpoint_dialer, &removal),
             changes: None,
+            is_connect: false,
         }
+    }
+
+    /// Follows the proxies and the native instances of the service instead of its instances.
+    pub(crate) fn connect(self) -> Self {
+        Self { is_connect: true, ..self }
     }
 
     /// Runs until it is dropped. `fallback` supplies endpoints until the registry responds.
     pub(crate) async fn run(mut self, mut fallback: FallbackSource) {
         fallback.prepare();
         if let Some(query) = prepared_query::query_of(&self.service) {
-            let path = format!("/v1/query/{}/execute", escape(query));
+            let connect = if self.is_connect { "?connect=true" } else { "" };
+            let path = format!("/v1/query/{}/execute{connect}", escape(query));
             return Box::pin(self.poll(&path, fallback)).await;
         }
         let mut query = BlockingQuery::new(query_settings(&self.registry));
@@ -193,7 +201,7 @@ impl ServiceLoop {
                 old.changed(rows.endpoints, &gone, index)
             }
         };
-        self.publish(&old, new, Origin::Registry).await;
+        publish(&self.shared, self.registry.tasks(), &old, new, Origin::Registry).await;
         self.shared.confirm(Instant::now());
     }
 
@@ -246,26 +254,6 @@ impl ServiceLoop {
         self.shared.fail(error);
     }
 
-    /// Publishes endpoints. Subscribers are notified when the new pickers are built, or after [`PICKERS_WAIT`].
-    async fn publish(&self, old: &Snapshot, new: Snapshot, origin: Origin) {
-        let (index, change) = (new.index(), Change::between(old, &new));
-        // The index may advance without a change to the endpoints, which must not wake subscribers.
-        if old.index() != 0 && change.is_empty() && self.shared.origin() == origin {
-            return self.shared.notify();
-        }
-        debug!(
-            service = %self.service, index, added = change.added.len(), removed = change.removed.len(),
-            updated = change.updated.len(), endpoints = new.members().len(), "catalog changed"
-        );
-        if self.shared.publish(new, origin) {
-            let shared = Arc::clone(&self.shared);
-            let built = self.registry.tasks().spawn_blocking(move || shared.build_pickers());
-            // After the timeout the task continues in the background; it has no result to wait for.
-            let _ = tokio::time::timeout(PICKERS_WAIT, built).await;
-        }
-        self.shared.notify();
-    }
-
     /// Waits for a change: with a change stream if the server has them, otherwise with a blocking query.
     async fn next_change(&mut self, query: &BlockingQuery) -> Result<Rows, Error> {
         let doing = self.doing();
@@ -307,7 +295,11 @@ impl ServiceLoop {
     }
 
     fn path(&self) -> String {
-        format!("/v1/health/service/{}?{SLOTS_PARAM}", escape(self.service.as_str()))
+        let service = escape(self.service.as_str());
+        match self.is_connect {
+            true => format!("/v1/health/connect/{service}"),
+            false => format!("/v1/health/service/{service}?{SLOTS_PARAM}"),
+        }
     }
 
     fn doing(&self) -> String {
@@ -358,6 +350,26 @@ impl ServiceLoop {
             self.shared.confirmed_at(saved, Instant::now());
         }
         let old = self.shared.newest();
-        self.publish(&old, old.next(found.endpoints, found.index), found.origin).await;
+        publish(&self.shared, self.registry.tasks(), &old, old.next(found.endpoints, found.index), found.origin).await;
     }
+}
+
+/// Publishes endpoints. Subscribers are notified when the new pickers are built, or after [`PICKERS_WAIT`].
+pub(super) async fn publish(state: &Arc<ServiceState>, tasks: &Tasks, old: &Snapshot, new: Snapshot, origin: Origin) {
+    let (index, change) = (new.index(), Change::between(old, &new));
+    // The index may advance without a change to the endpoints, which must not wake subscribers.
+    if old.index() != 0 && change.is_empty() && state.origin() == origin {
+        return state.notify();
+    }
+    debug!(
+        service = %new.service(), index, added = change.added.len(), removed = change.removed.len(),
+        updated = change.updated.len(), endpoints = new.members().len(), "catalog changed"
+    );
+    if state.publish(new, origin) {
+        let shared = Arc::clone(state);
+        let built = tasks.spawn_blocking(move || shared.build_pickers());
+        // After the timeout the task continues in the background; it has no result to wait for.
+        let _ = tokio::time::timeout(PICKERS_WAIT, built).await;
+    }
+    state.notify();
 }

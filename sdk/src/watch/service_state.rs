@@ -56,7 +56,7 @@ struct Balancers {
     all: Vec<(String, Balancer)>,
 }
 
-#[derive(Default)]
+#[derive(Default, Clone)]
 struct Freshness {
     origin: Origin,
     confirmed: Option<Instant>,
@@ -175,6 +175,18 @@ impl ServiceState {
         let mut freshness = self.freshness.lock();
         freshness.confirmed = Some(now);
         freshness.age_before = saved.elapsed().unwrap_or_default();
+    }
+
+    /// Takes the age of the watch that this state is derived from, and the problems of that and a second one.
+    pub(crate) fn copy_freshness(&self, first: &Self, second: &Self) {
+        let (mut new, second) = (first.freshness.lock().clone(), second.freshness.lock().clone());
+        (new.origin, new.error, new.withheld) =
+            (self.origin(), new.error.or(second.error), new.withheld.or(second.withheld));
+        let confirmed = new.confirmed.filter(|_| new.origin == Origin::Registry);
+        let old = std::mem::replace(&mut *self.freshness.lock(), new);
+        if confirmed > old.confirmed {
+            self.balancers().iter().for_each(Balancer::confirm);
+        }
     }
 
     pub(crate) fn fail(&self, error: Error) {

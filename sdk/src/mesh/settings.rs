@@ -1,0 +1,115 @@
+//! The config entry `mesh`, and the TLS configurations that follow from its `TLS` block.
+//!
+//! Each handshake gets the configuration of its moment. No session is resumed, because a resumed session is not verified
+//! again: it would outlive a certificate or a removed root.
+
+use std::io;
+use std::sync::Arc;
+
+use arc_swap::ArcSwap;
+use rustls::client::Resumption;
+use rustls::crypto::{CryptoProvider, ring};
+use rustls::server::NoServerSessionStorage;
+use rustls::version::{TLS12, TLS13};
+use rustls::{ClientConfig, ServerConfig, SupportedProtocolVersion};
+use serde_json::Value;
+use tokio::net::TcpStream;
+use tokio_rustls::TlsAcceptor;
+use tokio_rustls::server::TlsStream;
+
+use super::credentials::Credentials;
+use super::peer_verifier::PeerVerifier;
+use crate::error::Cause;
+
+/// Everything that the handshakes of an identity depend on.
+#[derive(Default)]
+pub(super) struct Settings {
+    pub(super) credentials: Arc<Credentials>,
+    entry: ArcSwap<Value>,
+}
+
+impl Settings {
+    /// Returns the config entry; null if there is none.
+    pub(super) fn entry(&self) -> Arc<Value> {
+        self.entry.load_full()
+    }
+
+    pub(super) fn set_entry(&self, entry: Option<&Value>) -> Result<(), Cause> {
+        if entry.is_some_and(|entry| entry["Kind"] != "mesh") {
+            return Err("not a config entry of kind mesh".into());
+        }
+        self.entry.store(Arc::new(entry.cloned().unwrap_or_default()));
+        Ok(())
+    }
+
+    /// Performs the handshake with a caller.
+    pub(super) async fn accept(&self, stream: TcpStream) -> io::Result<TlsStream<TcpStream>> {
+        let (provider, versions) = self.allowed("Incoming")?;
+        let builder = ServerConfig::builder_with_provider(provider).with_protocol_versions(&versions);
+        let mut config = builder
+            .map_err(io::Error::other)?
+            .with_client_cert_verifier(self.verifier(None))
+            .with_cert_resolver(Arc::clone(&self.credentials) as _);
+        config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+        config.session_storage = Arc::new(NoServerSessionStorage {});
+        config.send_tls13_tickets = 0;
+        TlsAcceptor::from(Arc::new(config)).accept(stream).await
+    }
+
+    /// Returns the configuration for a connection to a service.
+    pub(super) fn calling(&self, service: &str) -> io::Result<ClientConfig> {
+        let (provider, versions) = self.allowed("Outgoing")?;
+        let builder = ClientConfig::builder_with_provider(provider).with_protocol_versions(&versions);
+        let mut config = builder
+            .map_err(io::Error::other)?
+            .dangerous()
+            .with_custom_certificate_verifier(self.verifier(Some(service)))
+            .with_client_cert_resolver(Arc::clone(&self.credentials) as _);
+        config.resumption = Resumption::disabled();
+        Ok(config)
+    }
+
+    /// Returns the verifier for the certificate of a service, or of any service.
+    pub(super) fn verifier(&self, service: Option<&str>) -> Arc<PeerVerifier> {
+        let (credentials, expected) = (Arc::clone(&self.credentials), service.map(str::to_owned));
+        Arc::new(PeerVerifier { credentials, expected, provider: ring::default_provider() })
+    }
+
+    /// Returns the cipher suites and versions of a direction. A block that cannot be met allows no connection.
+    fn allowed(&self, direction: &str) -> io::Result<(Arc<CryptoProvider>, Vec<&'static SupportedProtocolVersion>)> {
+        let entry = self.entry();
+        let block = &entry["TLS"][direction];
+        let unmet = || {
+            io::Error::other(format!(
+                "TLS.{direction} of the mesh config entry is {block}; supported are TLSv1_3, and TLSv1_2 with ECDHE and \
+                 AES-GCM or ChaCha20"
+            ))
+        };
+        let min = minor_version(&block["TLSMinVersion"], 2).ok_or_else(unmet)?;
+        let max = minor_version(&block["TLSMaxVersion"], 3).ok_or_else(unmet)?;
+        let names = match &block["CipherSuites"] {
+            Value::Null => &[][..],
+            names => names.as_array().ok_or_else(unmet)?,
+        };
+        let mut provider = ring::default_provider();
+        // As in Envoy, the list does not restrict TLS 1.3.
+        provider.cipher_suites.retain(|suite| match suite.tls13() {
+            Some(_) => (min..=max).contains(&3),
+            None => {
+                let is_named = names.iter().any(|name| name.as_str() == suite.suite().as_str());
+                (min..=max).contains(&2) && (names.is_empty() || is_named)
+            }
+        });
+        let mut versions = vec![&TLS13, &TLS12];
+        versions.retain(|version| provider.cipher_suites.iter().any(|suite| suite.version() == *version));
+        if versions.is_empty() { Err(unmet()) } else { Ok((Arc::new(provider), versions)) }
+    }
+}
+
+/// Returns the `x` of TLS 1.x; none for an unknown name.
+fn minor_version(name: &Value, default: usize) -> Option<usize> {
+    if name.is_null() || name == "" || name == "TLS_AUTO" {
+        return Some(default);
+    }
+    ["TLSv1_0", "TLSv1_1", "TLSv1_2", "TLSv1_3"].iter().position(|known| name == known)
+}
