@@ -15,6 +15,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
+use callboard::mesh::Mesh;
 use futures_util::FutureExt;
 use http::header::{CONNECTION, HeaderValue};
 use http::{Request, Response, Version};
@@ -80,6 +81,8 @@ pub(crate) enum ListenerTarget {
     Outbound(Arc<Outbound>),
     /// The local application.
     Inbound(Inbound),
+    /// The local application, for raw connections with mutual TLS.
+    MeshTcp(Arc<WorkerUpstream>, Mesh),
 }
 
 impl ListenerTarget {
@@ -88,6 +91,7 @@ impl ListenerTarget {
         match self {
             ListenerTarget::Upstream(local) => Some(Arc::clone(&local.read())),
             ListenerTarget::Inbound(inbound) => Some(Arc::clone(inbound.application())),
+            ListenerTarget::MeshTcp(local, _) => Some(Arc::clone(local)),
             ListenerTarget::Outbound(_) => None,
         }
     }
@@ -98,6 +102,7 @@ impl ListenerTarget {
         match self {
             ListenerTarget::Upstream(local) => Ok(Arc::clone(&local.read())),
             ListenerTarget::Inbound(inbound) => Ok(Arc::clone(inbound.application())),
+            ListenerTarget::MeshTcp(local, _) => Ok(Arc::clone(local)),
             ListenerTarget::Outbound(outbound) => outbound.find(request).map_err(Box::new),
         }
     }
@@ -107,7 +112,7 @@ impl ListenerTarget {
         let local = match self {
             ListenerTarget::Upstream(local) => Arc::clone(&local.read()),
             ListenerTarget::Inbound(inbound) => inbound.without_guard()?,
-            ListenerTarget::Outbound(_) => return None,
+            ListenerTarget::Outbound(_) | ListenerTarget::MeshTcp(..) => return None,
         };
         local.upstream.detects_tcp().then_some(local)
     }
@@ -188,7 +193,7 @@ impl Worker {
                     match &*target {
                         ListenerTarget::Upstream(local) => local.read().close_stale_connections(),
                         ListenerTarget::Outbound(outbound) => outbound.close_stale_connections(),
-                        ListenerTarget::Inbound(_) => {}
+                        ListenerTarget::Inbound(_) | ListenerTarget::MeshTcp(..) => {}
                     }
                     true
                 });
@@ -279,12 +284,17 @@ impl Worker {
             let local = Arc::clone(&local.read());
             if local.upstream.is_tcp() {
                 let link = Link::accepted(ClientStream::Plain(socket), Bytes::new());
-                Box::pin(tcp::serve(tcp::Client { link, ends, address }, local, &self)).await;
+                Box::pin(tcp::serve(tcp::Client { link, ends, address, caller: None }, local, &self)).await;
                 return Ok(());
             }
         }
         let socket = match &*target {
             ListenerTarget::Inbound(inbound) => Box::pin(inbound.admit(socket)).await?,
+            ListenerTarget::MeshTcp(local, mesh) => {
+                let client = Box::pin(tcp::Client::admit(socket, ends, address, mesh, local)).await?;
+                Box::pin(tcp::serve(client, Arc::clone(local), &self)).await;
+                return Ok(());
+            }
             _ => ClientStream::Plain(socket),
         };
         let caller = socket.caller().map(Arc::from);
@@ -325,8 +335,12 @@ impl Worker {
             && let Some(local) = target.raw()
         {
             let (stream, ahead) = io.into_stream(Bytes::new());
-            Box::pin(tcp::serve(tcp::Client { link: Link::accepted(stream, ahead), ends, address }, local, &self))
-                .await;
+            Box::pin(tcp::serve(
+                tcp::Client { link: Link::accepted(stream, ahead), ends, address, caller: None },
+                local,
+                &self,
+            ))
+            .await;
             return Ok(());
         }
         // An HTTP/2 connection exchanges frames without any request, so only its idle time counts.
@@ -403,7 +417,7 @@ async fn answer(
     report.join_trace(request.headers_mut(), client.worker.trace_sample);
     let mut response = match (&*target, service) {
         (_, Err(error)) => error.answer(&client, AnswerForm::of(request.headers())),
-        (ListenerTarget::Upstream(_), Ok(local)) => {
+        (ListenerTarget::Upstream(_) | ListenerTarget::MeshTcp(..), Ok(local)) => {
             local.wait_for_protocol().await;
             forward_http::forward(&local, &client, request, &report).await
         }

@@ -18,6 +18,8 @@ const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
 const LENGTH_MAX: usize = 4_096;
 /// The longest header of version 1.
 const LINE_MAX: usize = 107;
+/// The type of the field with the name of the calling service: the first that is reserved for applications.
+const CALLER_TLV: u8 = 0xE0;
 
 /// Both ends of a client's connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -96,20 +98,23 @@ fn addresses(parsed: &HeaderResult<'_>) -> io::Result<Option<Ends>> {
     })
 }
 
-/// Builds the header for a client; without addresses, the header declares them unknown.
-pub(crate) fn header(version: ProxyProtocol, ends: Option<Ends>) -> io::Result<Vec<u8>> {
+/// Builds the header for a client; without addresses, the header declares them unknown. Version 2 also names the caller.
+pub(crate) fn header(version: ProxyProtocol, ends: Option<Ends>, caller: Option<&str>) -> io::Result<Vec<u8>> {
     let ends = ends.map(|ends| (ends.source, ends.destination));
-    match (version, ends) {
+    let builder = match (version, ends) {
         (ProxyProtocol::V1, ends) => {
-            Ok(ends.map_or(v1::Addresses::Unknown, v1::Addresses::from).to_string().into_bytes())
+            return Ok(ends.map_or(v1::Addresses::Unknown, v1::Addresses::from).to_string().into_bytes());
         }
         (ProxyProtocol::V2, Some(ends)) => {
-            Builder::with_addresses(Version::Two | Command::Proxy, Protocol::Stream, ends).build()
+            Builder::with_addresses(Version::Two | Command::Proxy, Protocol::Stream, ends)
         }
         (ProxyProtocol::V2, None) => {
             Builder::with_addresses(Version::Two | Command::Local, Protocol::Unspecified, v2::Addresses::Unspecified)
-                .build()
         }
+    };
+    match caller {
+        Some(caller) => builder.write_tlv(CALLER_TLV, caller.as_bytes())?.build(),
+        None => builder.build(),
     }
 }
 
@@ -123,7 +128,7 @@ mod tests {
             let ends = Ends { source: source.parse().unwrap(), destination: destination.parse().unwrap() };
             for version in [ProxyProtocol::V1, ProxyProtocol::V2] {
                 for ends in [Some(ends), None] {
-                    let written = header(version, ends).unwrap();
+                    let written = header(version, ends, None).unwrap();
                     for length in 1..written.len() {
                         assert!(!is_whole(&written[..length]), "{written:?} {length}");
                     }

@@ -30,16 +30,6 @@ pub(crate) fn check(config: &Config) -> Result<(), Error> {
     if config.uses_mesh() && config.service.is_none() {
         return Err(Error::usage("mesh needs an identity: set service.name and service.port"));
     }
-    let is_raw = |upstream: &UpstreamConfig| upstream.calls.mesh && upstream.protocol == Protocol::Tcp;
-    if let Some(upstream) = config.upstreams.iter().find(|upstream| is_raw(upstream)) {
-        let name = &upstream.service;
-        return Err(Error::usage(format!(
-            "upstream {name}: mesh (mutual TLS) is available for HTTP, not for protocol tcp"
-        )));
-    }
-    if config.inbound.as_ref().is_some_and(|inbound| inbound.mesh && inbound.protocol == Protocol::Tcp) {
-        return Err(Error::usage("inbound: mesh (mutual TLS) is available for HTTP, not for protocol tcp"));
-    }
     let sends_header =
         |protocol: Protocol, header: Option<ProxyProtocol>| header.is_some() && protocol != Protocol::Tcp;
     let upstream = config.upstreams.iter().find(|it| sends_header(it.protocol, it.calls.send_proxy_protocol));

@@ -15,6 +15,7 @@ use callboard::balance::PickGuard;
 use callboard::call::{CallError, Deadline, Reason};
 use callboard::endpoint::Outcome;
 use callboard::http::Stream;
+use callboard::mesh::Mesh;
 use futures_util::TryFutureExt;
 use tokio::io::AsyncWriteExt;
 use tokio::sync::Mutex;
@@ -23,8 +24,10 @@ use super::failure::Failure;
 use super::flow::{ESTABLISHED_AFTER, Flow, Side};
 use super::link::Link;
 use super::tunnel;
+use crate::clients::client_io::ClientStream;
 use crate::clients::connection::ConnectionKind;
 use crate::clients::proxy_protocol::{self, Ends};
+use crate::ports::socket::Socket;
 use crate::telemetry::record::{CallOutcome, Ending, Record, Subject};
 use crate::upstreams::upstream::WorkerUpstream;
 use crate::workers::worker::Worker;
@@ -44,11 +47,35 @@ pub(crate) struct Client {
     /// The addresses from the PROXY protocol header, if there was one.
     pub(crate) ends: Option<Ends>,
     pub(crate) address: IpAddr,
+    /// The calling service, if its certificate was verified.
+    pub(crate) caller: Option<Arc<str>>,
+}
+
+impl Client {
+    /// Verifies a caller of the mesh, and that the intentions allow it. A refused caller is disconnected.
+    pub(crate) async fn admit(
+        socket: Socket,
+        ends: Option<Ends>,
+        address: IpAddr,
+        mesh: &Mesh,
+        local: &WorkerUpstream,
+    ) -> io::Result<Client> {
+        // The inbound port is a TCP port.
+        let Socket::Tcp(socket) = socket else { return Err(io::ErrorKind::Unsupported.into()) };
+        let stream = mesh.accept(socket).await.map_err(|error| {
+            local.counters().failed(Failure::Denied);
+            tracing::warn!(error = &error as &dyn std::error::Error, "refused a caller");
+            io::Error::other(error)
+        })?;
+        let caller = Some(stream.caller().into());
+        Ok(Client { link: Link::accepted(ClientStream::Mesh(stream), Bytes::new()), ends, address, caller })
+    }
 }
 
 /// Serves one raw client connection: connects, then copies until both sides have closed.
 pub(crate) async fn serve(mut client: Client, local: Arc<WorkerUpstream>, worker: &Worker) {
-    let (counters, record) = (local.counters(), Record::new(client.address, None, Subject::Connection));
+    let (counters, record) =
+        (local.counters(), Record::new(client.address, client.caller.clone(), Subject::Connection));
     let state = worker.connections.add(ConnectionKind::Tunnel);
     let flow = Flow::new(&state, counters);
     let relayed = relay(&mut client, worker, &local, &flow).await;
@@ -110,7 +137,11 @@ async fn connect(
     flow: &Flow<'_>,
 ) -> Result<(Option<Link>, PickGuard), (Failure, String)> {
     let mut ends = || client.ends.or_else(|| Ends::of(client.link.stream().socket()?));
-    let header = local.upstream.proxy_protocol().map(|version| proxy_protocol::header(version, ends())).transpose();
+    let header = local
+        .upstream
+        .proxy_protocol()
+        .map(|version| proxy_protocol::header(version, ends(), client.caller.as_deref()))
+        .transpose();
     let header = header.map_err(|error| (Failure::Reset, format!("writing the client's address: {error}")))?;
     let (header, ask) = (header.unwrap_or_default(), local.upstream.pick_for(client.address));
     // Lends the client to one attempt after the other.

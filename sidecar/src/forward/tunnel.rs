@@ -74,10 +74,13 @@ async fn both_ways(client: &mut Link, server: &mut Link, tunnel: &Tunnel, flow: 
     }
     // In a box, so that a plain connection keeps no room for it.
     Box::pin(async move {
+        let is_tcp = [client.stream().socket().is_some(), server.stream().socket().is_some()];
         let (client, server) = (tokio::io::split(client.stream()), tokio::io::split(server.stream()));
         tokio::try_join!(
-            one_way_buffered(Side::Client, from_client.as_ref().chain(client.0), server.1, flow).map_ok(ended),
-            one_way_buffered(Side::Instance, from_server.as_ref().chain(server.0), client.1, flow).map_ok(ended),
+            one_way_buffered(Side::Client, from_client.as_ref().chain(client.0), is_tcp[0], server.1, flow)
+                .map_ok(ended),
+            one_way_buffered(Side::Instance, from_server.as_ref().chain(server.0), is_tcp[1], client.1, flow)
+                .map_ok(ended),
         )
         .map(drop)
     })
@@ -147,12 +150,16 @@ enum Step {
 async fn one_way_buffered(
     side: Side,
     mut from: impl AsyncRead + Unpin,
+    is_tcp: bool,
     mut to: impl AsyncWrite + Unpin,
     flow: &Flow<'_>,
 ) -> io::Result<()> {
     let (reading, writing) = (|error| flow.broke(side, error), |error| flow.broke(side.other(), error));
     let mut buffer = Vec::with_capacity(STREAM_BUFFER);
-    while from.read_buf(&mut buffer).await.map_err(reading)? > 0 {
+    // Many peers close TCP without ending TLS. A reset for that would discard the last bytes that they have sent.
+    let closed =
+        |error: io::Error| if is_tcp && error.kind() == io::ErrorKind::UnexpectedEof { Ok(0) } else { Err(error) };
+    while from.read_buf(&mut buffer).await.or_else(closed).map_err(reading)? > 0 {
         to.write_all(&buffer).await.map_err(writing)?;
         to.flush().await.map_err(writing)?;
         flow.moved(side, buffer.len());

@@ -77,8 +77,12 @@ impl Registration {
         let application = settings.inbound.as_ref().and_then(|inbound| inbound.application.clone());
         let application = application.unwrap_or(ListenAddress::Tcp((Ipv4Addr::LOCALHOST, config.port).into()));
         name_admin_port(&mut config, admin);
+        let mut described = describe(&config, &application, inbound, status);
+        if settings.inbound.as_ref().is_some_and(|inbound| inbound.mesh) {
+            described = described.connect_native();
+        }
         let registered = client
-            .register(describe(&config, &application, inbound, status))
+            .register(described)
             .await
             .map_err(|source| Error::Register { service: service.clone(), source: source.into() })?;
         let reason = Some(format!("service {service}: not registered yet"));

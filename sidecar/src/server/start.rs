@@ -395,7 +395,10 @@ async fn open_inbound(
     let limiter = rate_limiter(directory, service).map_err(Error::Client)?;
     let locals = directory.application(service, inbound).map_err(Error::Client)?;
     let target = |local| match inbound.protocol {
-        Protocol::Tcp => ListenerTarget::Upstream(Arc::new(RwLock::new(local))),
+        Protocol::Tcp => match &guard {
+            Some(guard) => ListenerTarget::MeshTcp(local, guard.mesh.clone()),
+            None => ListenerTarget::Upstream(Arc::new(RwLock::new(local))),
+        },
         _ => ListenerTarget::Inbound(Inbound::new(
             local,
             reporter.clone(),

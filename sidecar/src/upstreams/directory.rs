@@ -241,7 +241,8 @@ impl Directory {
             }
             Source::Control(_) => {
                 let client = self.client(datacenter)?.ok_or(SdkError::Closed)?;
-                (client.watch(service)?, Some(client))
+                let watch = if tls.is_some() { client.watch_mesh(service) } else { client.watch(service) };
+                (watch?, Some(client))
             }
         };
         let make = |settings: HttpSettings, budget| match (&client, &tls) {

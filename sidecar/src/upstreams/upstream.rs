@@ -170,11 +170,6 @@ impl Upstream {
         (0..self.services.len()).map(part).map(Arc::new).collect()
     }
 
-    /// Returns whether instances are called over mutual TLS with certificates of the registry's CA.
-    pub(crate) fn uses_mesh(&self) -> bool {
-        self.settings.calls.mesh
-    }
-
     /// Declares that this is the local application behind the inbound port.
     pub(crate) fn into_application(self) -> Upstream {
         Upstream { is_application: true, ..self }
@@ -192,7 +187,7 @@ impl Upstream {
 
     /// Returns whether a client that does not speak HTTP is connected to an instance as it is.
     pub(crate) fn detects_tcp(&self) -> bool {
-        self.settings.protocol == Protocol::Auto && !self.uses_mesh()
+        self.settings.protocol == Protocol::Auto
     }
 
     /// The header that begins raw connections to instances.
