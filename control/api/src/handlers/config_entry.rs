@@ -62,6 +62,7 @@ async fn put(call: &mut Call<'_>) -> Result<Response, Failure> {
     for service in entry.destinations() {
         access.permit(Resource::Service, service, Level::Read)?;
     }
+    callboard_node::connect::envoy::MeshTls::validate(&entry).map_err(Failure::Refused)?;
     callboard::rate_limit::validate(&entry).map_err(Failure::Refused)?;
     check_external(&call.api.cluster.registry(), &entry).map_err(|error| Failure::Refused(error.to_string()))?;
     let body = String::from_utf8_lossy(&encode(&entry, false)).as_ref().into();

@@ -12,7 +12,7 @@ pub struct XdsMetrics {
     pub responses: Counter,
     /// Responses that a client refused.
     pub refused: Counter,
-    /// Config rules that connected gRPC clients ignore.
+    /// Config rules that connected xDS clients ignore.
     pub ignored_rules: Gauge,
 }
 
@@ -23,7 +23,7 @@ impl XdsMetrics {
         series.register("xds_refused", "xDS responses that a client refused", self.refused.clone());
         series.register(
             "xds_ignored_rules",
-            "Rules of config entries that connected gRPC clients ignore",
+            "Rules of config entries that connected xDS clients ignore",
             self.ignored_rules.clone(),
         );
     }
