@@ -90,17 +90,21 @@ pub(crate) struct ClientFlags {
 }
 
 impl ClientFlags {
-    /// The settings of the client. Settings without a flag are read from the environment.
-    fn settings(&self) -> ClientBuilder {
-        let tls = TlsOptions {
+    /// The TLS settings of the flags.
+    pub(crate) fn tls(&self) -> TlsOptions {
+        TlsOptions {
             ca_file: self.ca_file.clone(),
             ca_path: self.ca_path.clone(),
             client_cert: self.client_cert.clone(),
             client_key: self.client_key.clone(),
             server_name: self.tls_server_name.clone(),
             ..TlsOptions::default()
-        };
-        let builder = at(self.http_addr.as_deref().unwrap_or_default(), self.token.clone()).tls(tls);
+        }
+    }
+
+    /// The settings of the client. Settings without a flag are read from the environment.
+    fn settings(&self) -> ClientBuilder {
+        let builder = at(self.http_addr.as_deref().unwrap_or_default(), self.token.clone()).tls(self.tls());
         match &self.token_file {
             Some(path) => builder.token_file(path),
             None => builder,

@@ -1,25 +1,35 @@
 //! `connect envoy`: starts Envoy as the proxy of a registered service, or prints its bootstrap file.
 
-use std::io::{PipeReader, Write as _};
+use std::io::{Seek as _, Write as _};
 use std::os::unix::process::CommandExt as _;
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::path::PathBuf;
+use std::process::{Command, Stdio};
+use std::time::Duration;
 
+use callboard_node::connect::envoy::{Entries, ProxySettings};
+use callboard_proto::api::decode::Unknown;
+use callboard_proto::api::proxy::ProxyRequest;
 use clap::Args;
 use serde_json::{Value, json};
 
 use crate::client::{Api, ClientFlags, Target};
+use crate::envoy_tls::AgentTls;
 use crate::error::{CommandResult, Failure, Kind};
-use crate::grpc_address::{self, GrpcAddress};
-use crate::output::print_json;
+use crate::grpc_address::GrpcAddress;
+use crate::output::{print_json, print_note};
 
 /// The name of the Envoy cluster that points at the agent.
 const AGENT: &str = "local_agent";
-
+/// The cluster that points at Envoy's admin page. The listener for metrics, which the agent sends, uses it.
+const ADMIN: &str = "self_admin";
 /// The maximum size of a compiled regular expression, as in Consul. Envoy's own 100 refuses even `[^/]{1,32}`.
 const REGEX_PROGRAM_MAX: u32 = 1_048_576;
+/// The number of bytes that the buffer of any pipe holds.
+const PIPE_MAX: usize = 4096;
+/// How long the check of the proxy's settings may delay the start.
+const NOTES_MAX: Duration = Duration::from_secs(5);
 
-const DRAIN_TIME: &str = "--drain-time-s";
+const DRAIN_STRATEGY: &str = "--drain-strategy";
 
 /// Run Envoy as the proxy of a service in the mesh
 ///
@@ -53,9 +63,12 @@ pub(crate) struct Envoy {
     /// gRPC address of the agent [env: CONSUL_GRPC_ADDR] [default: the address that the agent reports]
     #[arg(long, value_name = "ADDRESS")]
     grpc_addr: Option<String>,
-    /// File with the CA certificates to verify the agent, if its gRPC port has TLS [env: CONSUL_GRPC_CACERT]
+    /// File with the CA certificates to verify the agent's gRPC port [env: CONSUL_GRPC_CACERT] [default: -ca-file]
     #[arg(long, value_name = "FILE")]
     grpc_ca_file: Option<PathBuf>,
+    /// Directory with such files [env: CONSUL_GRPC_CAPATH] [default: -ca-path]
+    #[arg(long, value_name = "DIR")]
+    grpc_ca_path: Option<PathBuf>,
     /// Node that the proxy is registered on [default: the agent's node]
     #[arg(long, value_name = "NAME")]
     node_name: Option<String>,
@@ -69,35 +82,68 @@ pub(crate) struct Envoy {
 /// Replaces this process by Envoy, or prints the bootstrap file.
 pub(crate) async fn run(envoy: Envoy) -> CommandResult {
     let api = envoy.client.api()?;
-    let (id, service) = proxy(&api, &envoy).await?;
-    let address = grpc_address::find(&api, envoy.grpc_addr.as_deref()).await?;
+    let (id, registration) = proxy(&api, &envoy).await?;
+    // Envoy has to start also while the servers are away.
+    if !matches!(tokio::time::timeout(NOTES_MAX, print_notes(&api, &registration)).await, Ok(Ok(()))) {
+        print_note("The config entries cannot be read now; the server will log settings that do not take effect");
+    }
+    let service = registration["Proxy"]["DestinationServiceName"].as_str().unwrap_or_default();
+    let tls = AgentTls::new(envoy.client.tls(), envoy.grpc_ca_file.clone(), envoy.grpc_ca_path.clone());
+    let address = tls.address(&api, envoy.grpc_addr.as_deref()).await?;
     let token = envoy.client.token_text()?;
-    let config = bootstrap(&envoy, &address, &id, &service, token.as_deref())?;
+    let config = bootstrap(&envoy, &address, &tls, &id, service, token.as_deref())?;
     if envoy.bootstrap {
         print_json(&config)?;
         return Ok(0);
     }
     let mut command = Command::new(&envoy.envoy_binary);
-    // Use a pipe: the token must not appear in the process list, and nothing would remove a file, because Envoy
-    // replaces this process.
-    command.stdin(filled_pipe(&config.to_string())?).args(["--config-path", "/dev/fd/0", "--disable-hot-restart"]);
-    if !envoy.arguments.iter().any(|argument| argument.starts_with(DRAIN_TIME)) {
-        // Open connections follow changed intentions only after this time, by default 10 minutes.
-        command.args([DRAIN_TIME, "1"]);
+    // The token must not appear in the process list, and nothing would remove a named file, because Envoy replaces
+    // this process.
+    command.stdin(unnamed_file(&config.to_string())?).args(["--config-path", "/dev/fd/0", "--disable-hot-restart"]);
+    if !envoy.arguments.iter().any(|argument| argument.starts_with(DRAIN_STRATEGY)) {
+        // HTTP connections move to a changed listener after their next response. Streams keep the whole drain time.
+        command.args([DRAIN_STRATEGY, "immediate"]);
     }
     let error = command.args(&envoy.arguments).exec();
     let doing = format!("starting {}", envoy.envoy_binary.display());
     Err(Failure::caused_by(Kind::Failed, doing, &error).hint("install Envoy, or set -envoy-binary"))
 }
 
-/// A pipe that contains a text. The text is far shorter than the buffer of a pipe.
-fn filled_pipe(text: &str) -> Result<PipeReader, Failure> {
-    let filled = std::io::pipe().and_then(|(reader, mut writer)| writer.write_all(text.as_bytes()).map(|()| reader));
-    filled.map_err(|error| Failure::caused_by(Kind::Failed, "passing the configuration to Envoy", &error))
+/// A file without a name that contains a text: a pipe, which needs no writable directory, if the text fits.
+fn unnamed_file(text: &str) -> Result<Stdio, Failure> {
+    let fill = || -> std::io::Result<Stdio> {
+        if text.len() <= PIPE_MAX {
+            let (reader, mut writer) = std::io::pipe()?;
+            return writer.write_all(text.as_bytes()).map(|()| reader.into());
+        }
+        let mut file = tempfile::tempfile()?;
+        file.write_all(text.as_bytes())?;
+        file.rewind().map(|()| file.into())
+    };
+    fill().map_err(|error| Failure::caused_by(Kind::Failed, "passing the configuration to Envoy", &error))
 }
 
-/// The ID of the proxy's registration, and the service behind it.
-async fn proxy(api: &Api, envoy: &Envoy) -> Result<(String, String), Failure> {
+/// Prints the settings of a proxy that do not take effect.
+async fn print_notes(api: &Api, registration: &Value) -> Result<(), Failure> {
+    let proxy = ProxyRequest::read(&registration["Proxy"], Unknown::Ignore);
+    let proxy = proxy.map_err(|error| Failure::caused_by(Kind::Failed, "reading the proxy", &error))?;
+    let entry = async |kind: &str, name: &str| {
+        let target = Target::of(&format!("/v1/config/{kind}/"), name);
+        api.json_if::<Value>("Error reading a config entry", target).await.map(Option::unwrap_or_default)
+    };
+    let entries = Entries {
+        proxies: entry("proxy-defaults", "global").await?,
+        service: entry("service-defaults", &proxy.destination_service_name).await?,
+        mesh: entry("mesh", "mesh").await?,
+    };
+    for note in ProxySettings::read(&proxy, &entries, registration["Datacenter"].as_str().unwrap_or_default()).notes {
+        print_note(format!("Warning: {note}"));
+    }
+    Ok(())
+}
+
+/// The ID of the proxy's registration, and the registration.
+async fn proxy(api: &Api, envoy: &Envoy) -> Result<(String, Value), Failure> {
     let services: Value = api.json("Error listing the agent's services", Target::new("/v1/agent/services")).await?;
     let all = services.as_object().into_iter().flatten();
     let proxies = all.filter(|(_, service)| service["Kind"] == "connect-proxy");
@@ -114,10 +160,7 @@ async fn proxy(api: &Api, envoy: &Envoy) -> Result<(String, String), Failure> {
         }
     };
     match found[..] {
-        [(id, service)] => {
-            let name = service["Proxy"]["DestinationServiceName"].as_str().unwrap_or_default();
-            Ok((id.clone(), name.to_owned()))
-        }
+        [(id, service)] => Ok((id.clone(), service.clone())),
         [] => {
             Err(Failure::new(Kind::NotFound, wanted).hint("register the service with `connect { sidecar_service {} }`"))
         }
@@ -131,6 +174,7 @@ async fn proxy(api: &Api, envoy: &Envoy) -> Result<(String, String), Failure> {
 fn bootstrap(
     envoy: &Envoy,
     agent: &GrpcAddress,
+    tls: &AgentTls,
     id: &str,
     service: &str,
     token: Option<&str>,
@@ -139,11 +183,12 @@ fn bootstrap(
     let admin = envoy.admin_bind.rsplit_once(':').and_then(|(host, port)| Some((host, port.parse().ok()?)));
     let (host, port) = admin
         .ok_or_else(|| Failure::usage(format!("-admin-bind {:?} is invalid; accepted: HOST:PORT", envoy.admin_bind)))?;
-    let host = if host == "localhost" { "127.0.0.1" } else { host };
+    let host = if host == "localhost" { "127.0.0.1" } else { host.trim_matches(['[', ']']) };
     let is_name = agent.host.parse::<std::net::IpAddr>().is_err();
     let mut cluster = json!({
         "name": AGENT,
         "type": if is_name { "STRICT_DNS" } else { "STATIC" },
+        "dns_lookup_family": "V4_PREFERRED",
         "connect_timeout": "5s",
         "load_assignment": {"cluster_name": AGENT, "endpoints": [
             {"lb_endpoints": [{"endpoint": {"address": socket(&agent.host, agent.port)}}]},
@@ -153,10 +198,17 @@ fn bootstrap(
             "explicit_http_config": {"http2_protocol_options": {}},
         }},
     });
-    let authorities = envoy.grpc_ca_file.clone().or_else(|| std::env::var_os("CONSUL_GRPC_CACERT").map(PathBuf::from));
-    if agent.tls || authorities.is_some() {
-        cluster["transport_socket"] = tls(authorities.as_deref());
+    if agent.tls {
+        cluster["transport_socket"] = tls.socket(&agent.host)?;
     }
+    let own_host = match host {
+        "0.0.0.0" => "127.0.0.1",
+        "::" => "::1",
+        host => host,
+    };
+    let own = json!({"name": ADMIN, "type": "STATIC", "load_assignment": {"cluster_name": ADMIN, "endpoints": [
+        {"lb_endpoints": [{"endpoint": {"address": socket(own_host, port)}}]},
+    ]}});
     let mut stream = json!({"envoy_grpc": {"cluster_name": AGENT}});
     if let Some(token) = token.filter(|token| !token.is_empty()) {
         stream["initial_metadata"] = json!([{"key": "x-consul-token", "value": token}]);
@@ -178,22 +230,11 @@ fn bootstrap(
         "layered_runtime": {"layers": [
             {"name": "base", "static_layer": {"re2.max_program_size.error_level": REGEX_PROGRAM_MAX}},
         ]},
-        "static_resources": {"clusters": [cluster]},
+        "static_resources": {"clusters": [cluster, own]},
         "dynamic_resources": {
             "lds_config": by_stream,
             "cds_config": by_stream,
             "ads_config": {"api_type": "GRPC", "transport_api_version": "V3", "grpc_services": [stream]},
         },
     }))
-}
-
-fn tls(authorities: Option<&Path>) -> Value {
-    let mut context = json!({"alpn_protocols": ["h2"]});
-    if let Some(file) = authorities {
-        context["validation_context"] = json!({"trusted_ca": {"filename": file}});
-    }
-    json!({"name": "envoy.transport_sockets.tls", "typed_config": {
-        "@type": "type.googleapis.com/envoy.extensions.transport_sockets.tls.v3.UpstreamTlsContext",
-        "common_tls_context": context,
-    }})
 }

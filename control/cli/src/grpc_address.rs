@@ -37,16 +37,33 @@ impl GrpcAddress {
     }
 }
 
+/// The gRPC ports that an agent reports.
+#[derive(Default)]
+pub(crate) struct Ports {
+    pub(crate) plain: Option<u16>,
+    pub(crate) tls: Option<u16>,
+}
+
+/// Asks the agent for its gRPC ports.
+pub(crate) async fn ports(api: &Api) -> Result<Ports, Failure> {
+    let own: Value = api.json("Error querying the agent", Target::new("/v1/agent/self")).await?;
+    let port = |name: &str| own["xDS"]["Ports"][name].as_u64().and_then(|port| u16::try_from(port).ok());
+    Ok(Ports { plain: port("Plaintext"), tls: port("TLS") })
+}
+
+/// The address from the flag or the environment.
+pub(crate) fn configured(given: Option<&str>) -> Option<String> {
+    let variable = || ["CALLBOARD_GRPC_ADDR", "CONSUL_GRPC_ADDR"].iter().find_map(|name| std::env::var(name).ok());
+    given.map(str::to_owned).or_else(variable).filter(|text| !text.is_empty())
+}
+
 /// Finds the gRPC port: `given`, `CALLBOARD_GRPC_ADDR`, `CONSUL_GRPC_ADDR`, or the port that the agent reports.
 pub(crate) async fn find(api: &Api, given: Option<&str>) -> Result<GrpcAddress, Failure> {
-    let variable = || ["CALLBOARD_GRPC_ADDR", "CONSUL_GRPC_ADDR"].iter().find_map(|name| std::env::var(name).ok());
-    let set = given.map(str::to_owned).or_else(variable).filter(|text| !text.is_empty());
-    if let Some(text) = set {
+    if let Some(text) = configured(given) {
         let wrong = || Failure::usage(format!("the gRPC address {text:?} is invalid; accepted: HOST:PORT"));
         return GrpcAddress::parse(&text).ok_or_else(wrong);
     }
-    let own: Value = api.json("Error querying the agent", Target::new("/v1/agent/self")).await?;
-    let port = |name: &str| own["xDS"]["Ports"][name].as_u64().and_then(|port| u16::try_from(port).ok());
+    let ports = ports(api).await?;
     let authority = api.client.servers().first().map(|server| server.authority().to_owned()).unwrap_or_default();
     let host = match authority.rsplit_once(':') {
         Some((host, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => host.trim_matches(['[', ']']),
@@ -54,8 +71,8 @@ pub(crate) async fn find(api: &Api, given: Option<&str>) -> Result<GrpcAddress, 
         _ => "127.0.0.1",
     };
     let found = |port, tls| GrpcAddress { host: host.to_owned(), port, tls };
-    let plain = port("Plaintext").map(|port| found(port, false));
-    plain.or_else(|| port("TLS").map(|port| found(port, true))).ok_or_else(|| {
+    let plain = ports.plain.map(|port| found(port, false));
+    plain.or_else(|| ports.tls.map(|port| found(port, true))).ok_or_else(|| {
         Failure::new(Kind::Failed, "the agent does not serve xDS")
             .hint("set ports.grpc in its configuration, or -grpc-addr here for another agent")
     })

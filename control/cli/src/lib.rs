@@ -18,6 +18,7 @@ mod data_dir;
 mod debug;
 mod doctor;
 mod envoy;
+mod envoy_tls;
 mod error;
 mod event;
 mod exec;
