@@ -4,6 +4,7 @@
 //! a section of `control/docs/conformance/clients.md`.
 
 mod discovery;
+mod envoy;
 mod go;
 mod greeter;
 mod grpc;

@@ -6,13 +6,16 @@ use tonic::metadata::MetadataMap;
 use crate::build::ClientKind;
 use crate::message::Node;
 
+/// The header with the node name of a client agent that relays the stream. IDs of proxies are unique only on their node.
+pub(crate) const AGENT_HEADER: &str = "x-callboard-agent";
+
 /// A client of xDS, from the first request of its stream.
 #[derive(Debug)]
 pub(crate) struct Client {
     pub(crate) kind: ClientKind,
     /// Its ID; for Envoy the ID of its registration.
     pub(crate) id: String,
-    /// The node that a proxy is registered on, if the proxy names it.
+    /// The node that a proxy is registered on, if the proxy or its client agent names it.
     pub(crate) node_name: Option<String>,
     /// Its own service, whose settings for calls apply.
     pub(crate) service: String,
@@ -38,7 +41,8 @@ impl Client {
         Client {
             kind,
             id: node.id,
-            node_name: text("node_name"),
+            node_name: text("node_name")
+                .or_else(|| String::from_utf8(headers.get(AGENT_HEADER)?.as_bytes().to_vec()).ok()),
             service: node.cluster,
             zone: node.locality.unwrap_or_default().zone,
             token: token.map(|token| Secret::new(&token)),

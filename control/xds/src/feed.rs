@@ -58,7 +58,7 @@ pub(crate) fn rights(access: &Access) -> Option<String> {
 /// The feeds that have readers.
 pub(crate) struct Feeds {
     feeds: Arc<Mutex<HashMap<FeedKey, Weak<Feed>>>>,
-    ignored: Arc<IgnoredRules>,
+    pub(crate) ignored: Arc<IgnoredRules>,
 }
 
 impl Feeds {
@@ -123,7 +123,7 @@ pub(crate) struct Built {
     pub(crate) chain: Chain,
     pub(crate) listener: Option<Arc<Resource>>,
     pub(crate) routes: Option<Arc<Resource>>,
-    /// The clusters, not encoded, because each proxy adds its certificates.
+    /// The clusters, not encoded, because each proxy adds its TLS settings.
     pub(crate) clusters: Vec<ClusterMessage>,
     /// The encoded clusters.
     pub(crate) encoded: Vec<Arc<Resource>>,

@@ -1,4 +1,4 @@
-//! The config rules that connected gRPC clients ignore: logged when the first client gets one, and counted in the metrics.
+//! The config rules that connected xDS clients ignore: logged when the first client gets one, and counted in the metrics.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use prometheus_client::metrics::gauge::Gauge;
 use tracing::warn;
 
-/// The ignored rules of all services that gRPC clients of this node call, with the number of their holders.
+/// The ignored rules of all services that xDS clients of this node call, with the number of their holders.
 #[derive(Default)]
 pub(crate) struct IgnoredRules {
     holders: Mutex<HashMap<String, usize>>,
@@ -32,7 +32,7 @@ impl IgnoredRules {
             *held += 1;
             if *held == 1 {
                 self.count.inc();
-                warn!(service, rule, "gRPC clients ignore a rule");
+                warn!(service, rule, "xDS clients ignore a rule");
             }
         }
         Held { all: self.clone(), rules }

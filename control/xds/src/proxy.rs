@@ -4,26 +4,31 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use callboard_node::connect::{domain, service_uri};
+use callboard_node::connect::envoy::{Entries, ProxySettings, Socket, TlsLimits};
+use callboard_node::connect::service_uri;
 use callboard_proto::acl::{Level, Resource as AclResource};
-use callboard_proto::api::decode::{Unknown, from_value};
-use callboard_proto::api::discovery_chain::ChainRequest;
-use callboard_proto::api::proxy::{ProxyRequest, Upstream};
-use callboard_proto::config_entry::compile::Asked;
+use callboard_proto::api::decode::Unknown;
+use callboard_proto::api::proxy::ProxyRequest;
 use callboard_proto::config_entry::{EntryKind, UpstreamConfig};
 use callboard_proto::intention::sorted;
 use callboard_proto::{Instance, Node, NodeName};
 use callboard_registry::{Registry, Topic};
-use serde_json::Value;
+use serde_json::{Value, json};
 use tonic::Status;
 
 use crate::Xds;
-use crate::build::{Certificates, ClientKind, Inbound, Input, Resource, inbound, upstream_listener, with_tls};
+use crate::build::{
+    ClientKind, Inbound, Input, Resource, exposed, inbound, intention_filters, secrets, upstream_listener, with_tls,
+};
 use crate::client::Client;
 use crate::feed::{Built, FeedKey, rights, settings};
-use crate::message::{Address, Pipe};
+use crate::message::Address;
 use crate::services::read;
 use crate::view::{Kind, View, Wanted};
+
+/// The kinds of config entries that apply to a proxy itself.
+const KINDS: [EntryKind; 4] =
+    [EntryKind::ServiceIntentions, EntryKind::ServiceDefaults, EntryKind::ProxyDefaults, EntryKind::Mesh];
 
 /// The registration of a proxy.
 struct Registration {
@@ -37,46 +42,66 @@ struct Registration {
 /// # Errors
 /// When no proxy has this ID, its token lacks a permission, or there is no certificate.
 pub(crate) async fn view(xds: &Xds, client: &Client) -> Result<View, Status> {
-    let registry = xds.cluster.registry();
-    let found = registration(&registry, client, &xds.identity.node_name)?;
+    loop {
+        let registry = xds.cluster.registry();
+        let view = view_in(xds, client, &registry).await?;
+        // The subscription misses changes from before it began, such as the root that the first certificate creates.
+        if inputs(xds, client, &registry)? == inputs(xds, client, &xds.cluster.registry())? {
+            return Ok(view);
+        }
+    }
+}
+
+/// What a view depends on, apart from its feeds.
+fn inputs(xds: &Xds, client: &Client, registry: &Registry) -> Result<impl PartialEq + use<>, Status> {
+    let found = registration(registry, client, &xds.identity.node_name)?;
+    Ok((found.instance, registry.ca_index(), KINDS.map(|kind| registry.config_index(kind))))
+}
+
+async fn view_in(xds: &Xds, client: &Client, registry: &Arc<Registry>) -> Result<View, Status> {
+    let found = registration(registry, client, &xds.identity.node_name)?;
     let service = found.proxy.destination_service_name.as_str();
-    let access = xds.acl.access(&registry, client.token.as_ref());
+    let access = xds.acl.access(registry, client.token.as_ref());
     let access = access.map_err(|error| Status::permission_denied(error.to_string()))?;
     let permitted = access.permit(AclResource::Service, service, Level::Write);
     permitted.map_err(|denial| Status::permission_denied(denial.to_string()))?;
     let leaf = xds.authority.leaf(service, None, Duration::ZERO).await;
     let leaf = leaf.map_err(|error| Status::unavailable(error.to_string()))?;
-    // The first certificate creates the root.
-    let registry = xds.cluster.registry();
-    let roots: Vec<&str> = registry.ca_roots().map(|root| root.certificate.trim_end()).collect();
-    let roots = roots.join("\n") + "\n";
-    let certificates = Certificates { chain: &leaf.chain, key: leaf.key.reveal(), roots: &roots };
-    let is_here = |upstream: &&Upstream| {
-        upstream.destination_type != "prepared_query"
-            && (upstream.datacenter.is_empty() || upstream.datacenter.eq_ignore_ascii_case(&xds.identity.datacenter))
+    let entry = |kind, name| json!(registry.config(kind, name).map(|row| &*row.entry));
+    let entries = Entries {
+        proxies: entry(EntryKind::ProxyDefaults, "global"),
+        service: entry(EntryKind::ServiceDefaults, service),
+        mesh: entry(EntryKind::Mesh, "mesh"),
     };
-    let upstreams: Vec<&Upstream> = found.proxy.upstreams.iter().filter(is_here).collect();
-    let mut feeds = Vec::with_capacity(upstreams.len());
-    for upstream in &upstreams {
-        let settings = own_settings(settings(&registry, service, &upstream.destination_name), &upstream.config)?;
+    let own = ProxySettings::read(&found.proxy, &entries, &xds.identity.datacenter);
+    let notes = own.notes.iter().map(|note| format!("proxy of {service}: {note}"));
+    let ignored = Some(xds.feeds.ignored.hold(service, notes.collect()));
+    let mut feeds = Vec::with_capacity(own.upstreams.len());
+    for upstream in &own.upstreams {
+        let settings = own_settings(settings(registry, service, &upstream.service), upstream.config.clone());
         feeds.push(xds.feeds.get(FeedKey {
-            service: upstream.destination_name.clone(),
+            service: upstream.service.clone(),
             client: ClientKind::Envoy,
             zone: client.zone.clone(),
             rights: rights(&access),
             settings: serde_json::to_string(&settings).map_err(|error| Status::internal(error.to_string()))?,
         }));
     }
-    let topics = [Topic::Services, Topic::Checks, Topic::Config(EntryKind::ServiceIntentions), Topic::CaRoots];
-    let (built, subscription) = read(xds, &access, &feeds, topics.into_iter().chain(Topic::PERMISSIONS));
+    let topics = [Topic::Services, Topic::Checks, Topic::Service(found.instance.service.folded()), Topic::CaRoots];
+    let topics = topics.into_iter().chain(KINDS.map(Topic::Config)).chain(Topic::PERMISSIONS);
+    let (built, subscription) = read(xds, &access, &feeds, topics);
     let mut wanted = Wanted::default();
     let id = |name: &str| service_uri(registry.trust_domain(), &xds.identity.datacenter, name);
-    for (upstream, built) in upstreams.iter().zip(&built) {
+    for (upstream, built) in own.upstreams.iter().zip(&built) {
         let Some(built) = built else { continue };
-        add_upstream(&mut wanted, upstream, built, certificates, &id);
+        add_upstream(&mut wanted, &upstream.socket, built, &own.tls.outgoing, &id);
     }
-    add_inbound(&mut wanted, xds, &registry, &found, certificates, &id)?;
-    Ok(View { wanted, errors: Vec::new(), feeds, subscription })
+    add_inbound(&mut wanted, xds, registry, &found, &own, &id);
+    let roots: String = registry.ca_roots().flat_map(|root| [root.certificate.trim_end(), "\n"]).collect();
+    for secret in secrets(&leaf.chain, leaf.key.reveal(), &roots) {
+        wanted.add(Kind::Secret, Arc::new(secret));
+    }
+    Ok(View { wanted, errors: Vec::new(), feeds, subscription, ignored })
 }
 
 /// Finds the proxy with the ID of the client: on the node that it names, else on this one, else on any.
@@ -95,27 +120,16 @@ fn registration(registry: &Registry, client: &Client, own: &NodeName) -> Result<
 }
 
 /// The settings for calls to an upstream, with those that its definition contains.
-fn own_settings(common: UpstreamConfig, own: &Value) -> Result<UpstreamConfig, Status> {
-    if own.is_null() {
-        return Ok(common);
-    }
-    let own: UpstreamConfig = from_value(own.clone(), Unknown::Ignore)
-        .map_err(|error| Status::failed_precondition(format!("Config of an upstream: {}", error.detail())))?;
-    Ok(UpstreamConfig {
+fn own_settings(common: UpstreamConfig, own: UpstreamConfig) -> UpstreamConfig {
+    UpstreamConfig {
         connect_timeout_ms: if own.connect_timeout_ms > 0 { own.connect_timeout_ms } else { common.connect_timeout_ms },
         limits: own.limits.or(common.limits),
         passive_health_check: own.passive_health_check.or(common.passive_health_check),
-        ..common
-    })
+        ..own
+    }
 }
 
-fn add_upstream(
-    wanted: &mut Wanted,
-    upstream: &Upstream,
-    built: &Built,
-    certificates: Certificates<'_>,
-    id: &dyn Fn(&str) -> String,
-) {
+fn add_upstream(wanted: &mut Wanted, socket: &Socket, built: &Built, tls: &TlsLimits, id: &dyn Fn(&str) -> String) {
     for cluster in &built.clusters {
         // The name of a cluster ends with its target.
         let target = cluster.name.strip_prefix(&format!("{}/", built.chain.service_name)).unwrap_or_default();
@@ -127,17 +141,14 @@ fn add_upstream(
         let mut peers: Vec<String> = std::iter::once(target).chain(others).map(|target| id(&target.service)).collect();
         peers.sort_unstable();
         peers.dedup();
-        let cluster = with_tls(cluster.clone(), certificates, &peers, &target.sni, &built.chain.protocol);
+        let cluster = with_tls(cluster.clone(), tls, &peers, &target.sni, &built.chain.protocol);
         wanted.add(Kind::Cluster, Arc::new(Resource::new(cluster.name.clone(), &cluster)));
     }
     built.endpoints.iter().for_each(|endpoints| wanted.add(Kind::Endpoints, endpoints.clone()));
     built.routes.iter().for_each(|routes| wanted.add(Kind::Routes, routes.clone()));
-    let address = match upstream.local_bind_socket_path.as_str() {
-        "" => {
-            let own = upstream.local_bind_address.as_str();
-            Address::of(if own.is_empty() { "127.0.0.1" } else { own }, upstream.local_bind_port)
-        }
-        path => Address { socket_address: None, pipe: Some(Pipe { path: path.to_owned() }) },
+    let address = match socket {
+        Socket::Port(address) => Address::of(address.ip(), address.port()),
+        Socket::Unix(path, mode) => Address::unix(path, *mode),
     };
     let (backends, settings) = (std::collections::BTreeMap::new(), UpstreamConfig::default());
     let input = Input {
@@ -157,45 +168,41 @@ fn add_inbound(
     xds: &Xds,
     registry: &Registry,
     found: &Registration,
-    certificates: Certificates<'_>,
+    settings: &ProxySettings,
     id: &dyn Fn(&str) -> String,
-) -> Result<(), Status> {
+) {
     let Registration { node, instance, proxy } = found;
     let service = proxy.destination_service_name.as_str();
-    let own = |key: &str| proxy.config.get(key);
-    let (datacenter, request) = (&*xds.identity.datacenter, &ChainRequest::default());
-    let trust_domain = domain(registry.trust_domain());
-    let chain = registry.chain(Asked { service, datacenter, trust_domain: &trust_domain, request });
-    let chain = chain.map_err(|error| Status::failed_precondition(error.to_string()))?;
-    let protocol = own("protocol").and_then(Value::as_str).unwrap_or(&chain.protocol);
-    let bind = own("bind_address").and_then(Value::as_str).unwrap_or(&instance.address);
     // A host name cannot be bound.
-    let bind = bind.parse::<IpAddr>().unwrap_or(match node.address.parse() {
+    let bind = settings.bind_address.or(instance.address.parse().ok()).unwrap_or(match node.address.parse() {
         Ok(IpAddr::V6(_)) => std::net::Ipv6Addr::UNSPECIFIED.into(),
         _ => std::net::Ipv4Addr::UNSPECIFIED.into(),
     });
-    let port = own("bind_port").and_then(Value::as_u64).and_then(|port| u16::try_from(port).ok());
-    let local = match proxy.local_service_socket_path.as_str() {
-        "" => {
-            let address = proxy.local_service_address.as_str();
-            let address = if address.is_empty() { "127.0.0.1" } else { address };
-            Address::of(address, local_port(registry, node, proxy))
-        }
-        path => Address { socket_address: None, pipe: Some(Pipe { path: path.to_owned() }) },
+    let public = match settings.bind_port.map_or(instance.port, u16::from) {
+        0 => Address::unix(&instance.socket_path, 0),
+        port => Address::of(bind, port),
     };
-    let (listener, application) = inbound(&Inbound {
+    let host = if proxy.local_service_address.is_empty() { "127.0.0.1" } else { &proxy.local_service_address };
+    let local = match proxy.local_service_socket_path.as_str() {
+        "" => Address::of(host, local_port(registry, node, proxy)),
+        path => Address::unix(path, 0),
+    };
+    let input = Inbound {
         service,
-        protocol,
-        public: Address::of(bind, port.unwrap_or(instance.port)),
+        settings,
+        public,
         local,
-        certificates,
         intentions: &sorted(registry.intentions_to(service)),
         default: xds.authority.default_action(),
         id,
-    });
-    wanted.add(Kind::Listener, Arc::new(listener));
-    wanted.add(Kind::Cluster, Arc::new(Resource::new(application.name.clone(), &application)));
-    Ok(())
+    };
+    let (listener, application) = inbound(&input);
+    let (listeners, clusters) = exposed(settings, bind, host);
+    intention_filters(&input).into_iter().for_each(|filter| wanted.add(Kind::Filter, Arc::new(filter)));
+    listeners.into_iter().chain([listener]).for_each(|listener| wanted.add(Kind::Listener, Arc::new(listener)));
+    for cluster in clusters.iter().chain([&application]) {
+        wanted.add(Kind::Cluster, Arc::new(Resource::new(cluster.name.clone(), cluster)));
+    }
 }
 
 /// The application's port: from the proxy's settings, or else from the application's registration.

@@ -31,6 +31,8 @@ async fn try_relay(xds: &Xds, mut request: Request<Incoming>) -> Result<Response
     let path = request.uri().path();
     let uri = http::Uri::builder().scheme("http").authority(server.to_string()).path_and_query(path).build();
     *request.uri_mut() = uri.map_err(|error| error.to_string())?;
+    let agent = http::HeaderValue::from_str(xds.identity.node_name.as_str()).map_err(|error| error.to_string())?;
+    request.headers_mut().insert(crate::client::AGENT_HEADER, agent);
     let mut settings = http2::Builder::new(TokioExecutor::new());
     settings.timer(TokioTimer::new()).keep_alive_interval(PING).keep_alive_timeout(PING).keep_alive_while_idle(true);
     let handshake = settings.handshake(TokioIo::new(stream)).await;

@@ -88,7 +88,7 @@ pub(crate) fn view(xds: &Xds, client: &Client, names: &dyn Names) -> Result<View
             built.endpoints.iter().for_each(|endpoints| wanted.add(Kind::Endpoints, endpoints.clone()));
         }
     }
-    Ok(View { wanted, errors, feeds, subscription })
+    Ok(View { wanted, errors, feeds, subscription, ignored: None })
 }
 
 /// Reads feeds, and subscribes to what can change them. A feed whose rules cannot be sent has `None` in its place.

@@ -23,6 +23,7 @@ use tracing::{debug, warn};
 use crate::build::{ClientKind, Resource, plain_cluster};
 use crate::client::Client;
 use crate::feed::Feed;
+use crate::ignored::Held;
 use crate::message::{DiscoveryRequest, DiscoveryResponse, ResourceError};
 use crate::view::{ByName, Kind, Names, Wanted};
 use crate::{Xds, services};
@@ -81,6 +82,8 @@ pub(crate) struct ClientStream {
     errors: Vec<ResourceError>,
     /// Keeps the feeds alive.
     feeds: Vec<Arc<Feed>>,
+    /// Keeps the ignored settings counted.
+    ignored: Option<Held>,
     /// Clusters that no route names any longer, with their endpoints, and their removal time.
     retiring: BTreeMap<String, Retiring>,
     subscription: Option<Subscription>,
@@ -107,6 +110,7 @@ pub(crate) fn open(
         wanted: Wanted::default(),
         errors: Vec::new(),
         feeds: Vec::new(),
+        ignored: None,
         retiring: BTreeMap::new(),
         subscription: None,
         _open: xds.telemetry.xds_stream(),
@@ -226,6 +230,7 @@ impl ClientStream {
         };
         self.subscription = Some(view.subscription);
         self.feeds = view.feeds;
+        self.ignored = view.ignored;
         self.errors = view.errors;
         let before = std::mem::replace(&mut self.wanted, view.wanted);
         if client.kind == ClientKind::Envoy {

@@ -7,6 +7,7 @@ use callboard_cluster::watch::Subscription;
 
 use crate::build::Resource;
 use crate::feed::Feed;
+use crate::ignored::Held;
 use crate::message::{
     Cluster, ClusterLoadAssignment, Listener, ResourceError, RouteConfiguration, TlsSecret, Typed as _, TypedExtension,
 };
@@ -66,6 +67,8 @@ pub(crate) struct View {
     pub(crate) feeds: Vec<Arc<Feed>>,
     /// Wakes when the view may have changed.
     pub(crate) subscription: Subscription,
+    /// Counts the settings of a proxy that do not take effect.
+    pub(crate) ignored: Option<Held>,
 }
 
 /// The names that a client asks for, by type.

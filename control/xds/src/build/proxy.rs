@@ -1,79 +1,32 @@
 //! The sockets of an Envoy that is the proxy of a service in the mesh: one for each upstream, and one for its callers.
 
-use callboard_proto::config_entry::Action;
+use std::net::IpAddr;
+use std::time::Duration;
+
+use callboard_node::connect::envoy::ProxySettings;
+use callboard_proto::config_entry::{Action, SourceIntention};
 use callboard_proto::intention::Intention;
 
 use super::cluster::http_version;
 use super::input::{Input, Resource};
 use super::intentions::rules;
+use super::tls::for_callers;
 use super::{by_routes, router};
 use crate::message::{
-    Address, CertificateValidationContext, ClientCertDetails, Cluster, ClusterLoadAssignment, CommonTlsContext,
-    ConnectionRbac, DownstreamTlsContext, Endpoint, Filter, FilterChain, HttpConnectionManager, LbEndpoint, Listener,
-    LocalityLbEndpoints, RequestRbac, Route, RouteAction, RouteConfiguration, RouteMatch, Span, StringMatcher,
-    SubjectAltNameMatcher, TcpProxy, TlsCertificate, TransportSocket, Typed, UpgradeConfig, UpstreamTlsContext,
-    VirtualHost,
+    Address, ClientCertDetails, Cluster, ClusterLoadAssignment, ConnectionLimit, ConnectionRbac, Endpoint, Filter,
+    FilterChain, HttpConnectionManager, LbEndpoint, Listener, LocalityLbEndpoints, RequestRbac, Route, RouteAction,
+    RouteConfiguration, RouteMatch, TcpProxy, TypedExtension, UpgradeConfig, VirtualHost,
 };
 
 /// The cluster of the application behind the proxy.
 const LOCAL: &str = "local_app";
-/// The name of Envoy's TLS transport socket.
-const TLS: &str = "envoy.transport_sockets.tls";
-
-/// The certificates of the proxied service, and the parts of its SPIFFE ids.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Certificates<'a> {
-    /// The certificate of the service and its issuers, PEM.
-    pub(crate) chain: &'a str,
-    pub(crate) key: &'a str,
-    /// The roots, PEM.
-    pub(crate) roots: &'a str,
-}
-
-impl Certificates<'_> {
-    /// The common settings; the peer is one of the services with these SPIFFE ids, or any.
-    fn context(self, peers: &[String], protocol: &str) -> CommonTlsContext {
-        let san = |id: &String| SubjectAltNameMatcher {
-            san_type: SubjectAltNameMatcher::URI,
-            matcher: Some(StringMatcher { exact: Some(id.clone()), ignore_case: true, ..StringMatcher::default() }),
-        };
-        let certificate =
-            TlsCertificate { certificate_chain: Some(self.chain.into()), private_key: Some(self.key.into()) };
-        CommonTlsContext {
-            tls_certificates: vec![certificate],
-            validation_context: Some(CertificateValidationContext {
-                trusted_ca: Some(self.roots.into()),
-                match_typed_subject_alt_names: peers.iter().map(san).collect(),
-            }),
-            alpn_protocols: if is_http2(protocol) { vec!["h2".to_owned()] } else { Vec::new() },
-        }
-    }
-}
-
-fn is_http2(protocol: &str) -> bool {
-    matches!(protocol, "http2" | "grpc")
-}
-
-fn is_http(protocol: &str) -> bool {
-    protocol == "http" || is_http2(protocol)
-}
-
-fn tls(context: &impl Typed) -> TransportSocket {
-    TransportSocket { name: TLS.to_owned(), typed_config: Some(context.to_any()) }
-}
-
-/// A cluster whose instances are called with mutual TLS, and have to be one of `peers`.
-pub(crate) fn with_tls(
-    cluster: Cluster,
-    certificates: Certificates<'_>,
-    peers: &[String],
-    sni: &str,
-    protocol: &str,
-) -> Cluster {
-    let context =
-        UpstreamTlsContext { common_tls_context: Some(certificates.context(peers, protocol)), sni: sni.to_owned() };
-    Cluster { transport_socket: Some(tls(&context)), ..cluster }
-}
+/// The default timeout of connecting to the application.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The name of Envoy's filter for HTTP connections.
+pub(super) const HTTP: &str = "envoy.filters.network.http_connection_manager";
+/// The filters that enforce intentions.
+const REQUEST_RBAC: &str = "envoy.filters.http.rbac";
+const CONNECTION_RBAC: &str = "envoy.filters.network.rbac";
 
 /// The socket for the application's calls to an upstream.
 pub(crate) fn listener(input: &Input<'_>, address: Address) -> Resource {
@@ -87,7 +40,7 @@ pub(crate) fn listener(input: &Input<'_>, address: Address) -> Resource {
         http(HttpConnectionManager { stat_prefix: prefix, http_filters: vec![router()], ..by_routes(input.service) })
     } else {
         let target = input.ends().next().map(|end| input.cluster_name(&end.resolver.target));
-        tcp(TcpProxy { stat_prefix: prefix, cluster: target })
+        tcp(TcpProxy { stat_prefix: prefix, cluster: target, idle_timeout: None })
     };
     let listener = Listener {
         name: format!("{}:{place}", input.service),
@@ -104,7 +57,7 @@ fn http(manager: HttpConnectionManager) -> Filter {
         upgrade_configs: vec![UpgradeConfig { upgrade_type: "websocket".to_owned() }],
         ..manager
     };
-    Filter::new("envoy.filters.network.http_connection_manager", &manager)
+    Filter::new(HTTP, &manager)
 }
 
 fn tcp(proxy: TcpProxy) -> Filter {
@@ -115,12 +68,11 @@ fn tcp(proxy: TcpProxy) -> Filter {
 pub(crate) struct Inbound<'a> {
     /// The proxied service.
     pub(crate) service: &'a str,
-    pub(crate) protocol: &'a str,
+    pub(crate) settings: &'a ProxySettings,
     /// The address for callers.
     pub(crate) public: Address,
     /// The address of the application.
     pub(crate) local: Address,
-    pub(crate) certificates: Certificates<'a>,
     /// The intentions for the service, by precedence.
     pub(crate) intentions: &'a [Intention<'a>],
     /// The action if no intention matches.
@@ -129,61 +81,96 @@ pub(crate) struct Inbound<'a> {
     pub(crate) id: &'a dyn Fn(&str) -> String,
 }
 
+/// The filters that enforce intentions. They are apart from the listener, which would close its connections if it changed.
+/// Both are always built, because connections outlive a change of the protocol.
+pub(crate) fn intention_filters(input: &Inbound<'_>) -> [Resource; 2] {
+    let (intentions, default) =
+        if input.settings.denies_callers { (&[][..], Action::Deny) } else { (input.intentions, input.default) };
+    let requests = RequestRbac { rules: Some(rules(intentions, default, input.id)) };
+    // TCP has no request to match, so an intention with permissions denies the connection.
+    let whole = |one: &Intention<'_>| SourceIntention {
+        action: one.source.action.or(Some(Action::Deny)),
+        ..one.source.clone()
+    };
+    let sources: Vec<SourceIntention> = intentions.iter().map(whole).collect();
+    let intentions: Vec<_> =
+        intentions.iter().zip(&sources).map(|(one, source)| Intention { source, ..*one }).collect();
+    let connections =
+        ConnectionRbac { rules: Some(rules(&intentions, default, input.id)), stat_prefix: "connect_authz".to_owned() };
+    let filters = [TypedExtension::new(REQUEST_RBAC, &requests), TypedExtension::new(CONNECTION_RBAC, &connections)];
+    filters.map(|filter| Resource::new(filter.name.clone(), &filter))
+}
+
 /// The listener for callers, and the cluster of the application.
 pub(crate) fn inbound(input: &Inbound<'_>) -> (Resource, Cluster) {
-    let rules = rules(input.intentions, input.default, input.id);
-    let filters = if is_http(input.protocol) {
-        let rbac = Filter::new("envoy.filters.http.rbac", &RequestRbac { rules: Some(rules) });
+    let settings = input.settings;
+    let filters = if matches!(settings.protocol.as_str(), "http" | "http2" | "grpc") {
+        let rbac = Filter::discovered::<RequestRbac>(REQUEST_RBAC);
         vec![http(HttpConnectionManager {
             stat_prefix: "public_listener".to_owned(),
-            route_config: Some(to_application(input.protocol)),
+            route_config: Some(all_requests(to_application(LOCAL, settings))),
             http_filters: vec![rbac, router()],
             forward_client_cert_details: HttpConnectionManager::SANITIZE_SET,
             set_current_client_cert_details: Some(ClientCertDetails { subject: Some(true), dns: true, uri: true }),
             ..HttpConnectionManager::default()
         })]
     } else {
-        let rbac = ConnectionRbac { rules: Some(rules), stat_prefix: "connect_authz".to_owned() };
-        let proxy = TcpProxy { stat_prefix: "public_listener".to_owned(), cluster: Some(LOCAL.to_owned()) };
-        vec![Filter::new("envoy.filters.network.rbac", &rbac), tcp(proxy)]
+        let idle_timeout = settings.idle_timeout.map(Into::into);
+        let proxy =
+            TcpProxy { stat_prefix: "public_listener".to_owned(), cluster: Some(LOCAL.to_owned()), idle_timeout };
+        vec![Filter::discovered::<ConnectionRbac>(CONNECTION_RBAC), tcp(proxy)]
     };
-    let context = DownstreamTlsContext {
-        common_tls_context: Some(input.certificates.context(&[], input.protocol)),
-        require_client_certificate: Some(true),
-    };
+    let limit = settings.connections_max.map(|most| {
+        let limit =
+            ConnectionLimit { stat_prefix: "public_listener".to_owned(), max_connections: Some(most.get().into()) };
+        Filter::new("envoy.filters.network.connection_limit", &limit)
+    });
+    let filters = limit.into_iter().chain(filters).collect();
+    let transport_socket = Some(for_callers(&settings.tls.incoming, &settings.protocol));
     let listener = Listener {
         name: format!("public_listener:{}", input.service),
         address: Some(input.public.clone()),
-        filter_chains: vec![FilterChain { filters, transport_socket: Some(tls(&context)) }],
+        filter_chains: vec![FilterChain { filters, transport_socket }],
         traffic_direction: Listener::INBOUND,
         api_listener: None,
     };
-    (Resource::new(listener.name.clone(), &listener), application(input))
+    (
+        Resource::new(listener.name.clone(), &listener),
+        application(LOCAL, input.local.clone(), &settings.protocol, settings),
+    )
 }
 
-fn to_application(protocol: &str) -> RouteConfiguration {
-    let action = RouteAction {
-        cluster: Some(LOCAL.to_owned()),
-        // Without a timeout, Envoy ends requests after 15 s, which would cut the streams of gRPC.
-        timeout: (protocol == "grpc").then(Span::default),
+/// The action for requests to a cluster of the application.
+pub(super) fn to_application(cluster: &str, settings: &ProxySettings) -> RouteAction {
+    RouteAction {
+        cluster: Some(cluster.to_owned()),
+        // Zero by default: Envoy's own 15 s would cut streams, and override the longer timeout of a caller.
+        timeout: Some(settings.request_timeout.into()),
+        idle_timeout: settings.idle_timeout.map(Into::into),
         ..RouteAction::default()
-    };
+    }
+}
+
+fn all_requests(action: RouteAction) -> RouteConfiguration {
     let everything = RouteMatch { prefix: Some("/".to_owned()), ..RouteMatch::default() };
     let route = Route { matches: Some(everything), route: Some(action), ..Route::default() };
     let host = VirtualHost { name: LOCAL.to_owned(), domains: vec!["*".to_owned()], routes: vec![route] };
     RouteConfiguration { name: LOCAL.to_owned(), virtual_hosts: vec![host], validate_clusters: None }
 }
 
-fn application(input: &Inbound<'_>) -> Cluster {
-    let endpoint = Endpoint { address: Some(input.local.clone()) };
+/// A cluster with one socket of the application.
+pub(super) fn application(name: &str, address: Address, protocol: &str, settings: &ProxySettings) -> Cluster {
+    let is_name = address.socket_address.as_ref().is_some_and(|socket| socket.address.parse::<IpAddr>().is_err());
+    let endpoint = Endpoint { address: Some(address) };
     let endpoint = LbEndpoint { endpoint: Some(endpoint), load_balancing_weight: None };
     let locality = LocalityLbEndpoints { lb_endpoints: vec![endpoint], ..LocalityLbEndpoints::default() };
     Cluster {
-        name: LOCAL.to_owned(),
-        discovery_type: Some(Cluster::STATIC),
-        connect_timeout: Some(std::time::Duration::from_secs(5).into()),
-        load_assignment: Some(ClusterLoadAssignment { cluster_name: LOCAL.to_owned(), endpoints: vec![locality] }),
-        typed_extension_protocol_options: http_version(input.protocol),
+        name: name.to_owned(),
+        discovery_type: Some(if is_name { Cluster::STRICT_DNS } else { Cluster::STATIC }),
+        dns_lookup_family: Cluster::V4_PREFERRED,
+        connect_timeout: Some(settings.connect_timeout.unwrap_or(CONNECT_TIMEOUT).into()),
+        load_assignment: Some(ClusterLoadAssignment { cluster_name: name.to_owned(), endpoints: vec![locality] }),
+        typed_extension_protocol_options: http_version(protocol),
         ..Cluster::default()
     }
 }

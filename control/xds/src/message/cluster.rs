@@ -38,10 +38,14 @@ pub(crate) struct Cluster {
     pub(crate) least_request_lb_config: Option<LeastRequest>,
     #[prost(message, optional, tag = "41")]
     pub(crate) load_balancing_policy: Option<LoadBalancingPolicy>,
+    #[prost(int32, tag = "17")]
+    pub(crate) dns_lookup_family: i32,
 }
 
 impl Cluster {
     pub(crate) const STATIC: i32 = 0;
+    pub(crate) const STRICT_DNS: i32 = 1;
+    pub(crate) const V4_PREFERRED: i32 = 3;
     pub(crate) const EDS: i32 = 3;
     pub(crate) const LEAST_REQUEST: i32 = 1;
     pub(crate) const RING_HASH: i32 = 2;

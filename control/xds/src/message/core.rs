@@ -53,9 +53,16 @@ pub(crate) struct SocketAddress {
 pub(crate) struct Pipe {
     #[prost(string, tag = "1")]
     pub(crate) path: String,
+    #[prost(uint32, tag = "2")]
+    pub(crate) mode: u32,
 }
 
 impl Address {
+    /// The address of a Unix socket. A listener sets its file mode, unless that is 0.
+    pub(crate) fn unix(path: &str, mode: u32) -> Address {
+        Address { socket_address: None, pipe: Some(Pipe { path: path.to_owned(), mode }) }
+    }
+
     /// The address of a port.
     pub(crate) fn of(address: impl ToString, port: u16) -> Address {
         let socket = SocketAddress { address: address.to_string(), port_value: Some(port.into()) };

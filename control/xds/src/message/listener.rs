@@ -45,12 +45,31 @@ pub(crate) struct Filter {
     pub(crate) name: String,
     #[prost(message, optional, tag = "4")]
     pub(crate) typed_config: Option<Any>,
+    #[prost(message, optional, tag = "5")]
+    pub(crate) config_discovery: Option<ExtensionConfigSource>,
 }
 
 impl Filter {
     pub(crate) fn new(name: &str, config: &impl Typed) -> Filter {
-        Filter { name: name.to_owned(), typed_config: Some(config.to_any()) }
+        Filter { name: name.to_owned(), typed_config: Some(config.to_any()), config_discovery: None }
     }
+
+    /// A filter whose configuration is a resource of its own (ECDS). Until that has arrived, Envoy lets nothing pass.
+    pub(crate) fn discovered<T: Typed>(name: &str) -> Filter {
+        let source = ExtensionConfigSource {
+            config_source: Some(ConfigSource::same_stream()),
+            type_urls: vec![T::URL.to_owned()],
+        };
+        Filter { name: name.to_owned(), typed_config: None, config_discovery: Some(source) }
+    }
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct ExtensionConfigSource {
+    #[prost(message, optional, tag = "1")]
+    pub(crate) config_source: Option<ConfigSource>,
+    #[prost(string, repeated, tag = "4")]
+    pub(crate) type_urls: Vec<String>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -113,9 +132,20 @@ pub(crate) struct TcpProxy {
     pub(crate) stat_prefix: String,
     #[prost(string, optional, tag = "2")]
     pub(crate) cluster: Option<String>,
+    #[prost(message, optional, tag = "8")]
+    pub(crate) idle_timeout: Option<Span>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct ConnectionLimit {
+    #[prost(string, tag = "1")]
+    pub(crate) stat_prefix: String,
+    #[prost(message, optional, tag = "2")]
+    pub(crate) max_connections: Option<u64>,
 }
 
 super::typed! {
+    ConnectionLimit = "extensions.filters.network.connection_limit.v3.ConnectionLimit",
     Listener = "config.listener.v3.Listener",
     HttpConnectionManager = "extensions.filters.network.http_connection_manager.v3.HttpConnectionManager",
     Router = "extensions.filters.http.router.v3.Router",

@@ -2,7 +2,7 @@
 
 use prost::Message;
 
-use super::{DataSource, StringMatcher};
+use super::{ConfigSource, DataSource, StringMatcher};
 
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct UpstreamTlsContext {
@@ -22,12 +22,42 @@ pub(crate) struct DownstreamTlsContext {
 
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct CommonTlsContext {
-    #[prost(message, repeated, tag = "2")]
-    pub(crate) tls_certificates: Vec<TlsCertificate>,
-    #[prost(message, optional, tag = "3")]
-    pub(crate) validation_context: Option<CertificateValidationContext>,
+    #[prost(message, optional, tag = "1")]
+    pub(crate) tls_params: Option<TlsParameters>,
     #[prost(string, repeated, tag = "4")]
     pub(crate) alpn_protocols: Vec<String>,
+    #[prost(message, repeated, tag = "6")]
+    pub(crate) tls_certificate_sds_secret_configs: Vec<SecretReference>,
+    #[prost(message, optional, tag = "8")]
+    pub(crate) combined_validation_context: Option<CombinedValidationContext>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct TlsParameters {
+    #[prost(int32, tag = "1")]
+    pub(crate) tls_minimum_protocol_version: i32,
+    #[prost(int32, tag = "2")]
+    pub(crate) tls_maximum_protocol_version: i32,
+    #[prost(string, repeated, tag = "3")]
+    pub(crate) cipher_suites: Vec<String>,
+}
+
+/// The name of a [`TlsSecret`], and where Envoy asks for it.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct SecretReference {
+    #[prost(string, tag = "1")]
+    pub(crate) name: String,
+    #[prost(message, optional, tag = "2")]
+    pub(crate) sds_config: Option<ConfigSource>,
+}
+
+/// The accepted names, combined with the roots of a secret.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct CombinedValidationContext {
+    #[prost(message, optional, tag = "1")]
+    pub(crate) default_validation_context: Option<CertificateValidationContext>,
+    #[prost(message, optional, tag = "2")]
+    pub(crate) validation_context_sds_secret_config: Option<SecretReference>,
 }
 
 #[derive(Clone, PartialEq, Message)]
