@@ -1,6 +1,7 @@
 //! Each setting of a proxy takes effect, closes the traffic that it would protect, or is reported as ignored.
 
 use std::os::unix::fs::PermissionsExt as _;
+use std::time::Duration;
 
 use callboard_tests::http::Connection;
 use callboard_tests::member::LONG;
@@ -45,8 +46,9 @@ impl Stage {
     /// Waits until Envoy ends a request that gets no response, long before any default would.
     fn until_timeout(&self, text: &str) {
         wait::until_true(text, LONG, || {
-            let reply =
-                at(self.port).raw(b"GET /silent HTTP/1.1\r\nHost: api\r\n\r\n", std::time::Duration::from_secs(1));
+            let connection =
+                Connection::open(at(self.port).address).and_then(|one| one.timeout(Duration::from_secs(1)));
+            let reply = connection.and_then(|mut connection| connection.request("GET", "/silent", b""));
             reply.is_ok_and(|reply| reply.text() == text)
         });
     }
