@@ -18,7 +18,8 @@ use tonic::Status;
 
 use crate::Xds;
 use crate::build::{
-    ClientKind, Inbound, Input, Resource, exposed, inbound, intention_filters, secrets, upstream_listener, with_tls,
+    ClientKind, Inbound, Input, Resource, exposed, inbound, intention_filters, secrets, tcp_callers, upstream_listener,
+    with_tls,
 };
 use crate::client::Client;
 use crate::feed::{Built, FeedKey, rights, settings};
@@ -97,11 +98,15 @@ async fn view_in(xds: &Xds, client: &Client, registry: &Arc<Registry>) -> Result
         add_upstream(&mut wanted, &upstream.socket, built, &own.tls.outgoing, &id);
     }
     add_inbound(&mut wanted, xds, registry, &found, &own, &id);
-    let roots: String = registry.ca_roots().flat_map(|root| [root.certificate.trim_end(), "\n"]).collect();
-    for secret in secrets(&leaf.chain, leaf.key.reveal(), &roots) {
+    for secret in secrets(&leaf.chain, leaf.key.reveal(), &roots(registry)) {
         wanted.add(Kind::Secret, Arc::new(secret));
     }
     Ok(View { wanted, errors: Vec::new(), feeds, subscription, ignored })
+}
+
+/// All roots, in PEM.
+fn roots(registry: &Registry) -> String {
+    registry.ca_roots().flat_map(|root| [root.certificate.trim_end(), "\n"]).collect()
 }
 
 /// Finds the proxy with the ID of the client: on the node that it names, else on this one, else on any.
@@ -198,6 +203,7 @@ fn add_inbound(
     };
     let (listener, application) = inbound(&input);
     let (listeners, clusters) = exposed(settings, bind, host);
+    wanted.add(Kind::Secret, Arc::new(tcp_callers(&input, &roots(registry))));
     intention_filters(&input).into_iter().for_each(|filter| wanted.add(Kind::Filter, Arc::new(filter)));
     listeners.into_iter().chain([listener]).for_each(|listener| wanted.add(Kind::Listener, Arc::new(listener)));
     for cluster in clusters.iter().chain([&application]) {

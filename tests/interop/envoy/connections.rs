@@ -1,5 +1,8 @@
 //! Open connections through two Envoys while servers, certificates and intentions change.
 
+use std::io::{Read as _, Write as _};
+use std::net::{TcpListener, TcpStream};
+
 use callboard_tests::http::Http;
 use callboard_tests::member::{LONG, Member, bootstrapped, wait_for_leader, wait_for_voters};
 use callboard_tests::wait;
@@ -112,4 +115,24 @@ fn a_proxy_at_a_client_agent_gets_the_registration_of_that_agent() {
     register(&server.http, "api", free_port(), json!({}));
     let port = free_port();
     Envoy::start(&agent.http, "api", port, json!({})).until_config_has(&format!("\"port_value\": {port}"));
+}
+
+#[test]
+#[ignore = "needs Envoy: cargo verify"]
+fn only_allowed_callers_hear_an_application_that_speaks_first() {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("binding to loopback succeeds");
+    let local = listener.local_addr().expect("a bound listener has an address").port();
+    std::thread::spawn(move || listener.incoming().flatten().for_each(|mut stream| _ = stream.write_all(b"hello")));
+    let (node, port) = (node(), free_port());
+    deny(&node.http, "*");
+    let proxy = json!({"LocalServicePort": local, "Upstreams": [upstream("db", port)]});
+    let envoy = Envoy::start(&node.http, "db", free_port(), proxy);
+    let hears =
+        || TcpStream::connect(("127.0.0.1", port)).and_then(|mut stream| stream.read_exact(&mut [0; 5])).is_ok();
+    assert!(!hears());
+    for action in ["allow", "deny"] {
+        node.http.put_json("/v1/connect/intentions/exact?source=db&destination=db", &json!({"Action": action}));
+        wait::until_true(action, LONG, || hears() == (action == "allow"));
+    }
+    assert_eq!(envoy.stat("listener_modified"), 0);
 }

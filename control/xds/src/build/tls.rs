@@ -2,8 +2,10 @@
 //! of their own (SDS), so that replacing them closes no connection.
 
 use callboard_node::connect::envoy::TlsLimits;
+use callboard_proto::intention::{ANY, decide};
 
 use super::input::Resource;
+use super::proxy::Inbound;
 use crate::message::{
     CertificateValidationContext, Cluster, CombinedValidationContext, CommonTlsContext, ConfigSource,
     DownstreamTlsContext, SecretReference, StringMatcher, SubjectAltNameMatcher, TlsCertificate, TlsParameters,
@@ -13,6 +15,7 @@ use crate::message::{
 /// The names of the secrets. They contain no service, so a proxy cannot ask for the key of another.
 const LEAF: &str = "leaf";
 const ROOTS: &str = "roots";
+const TCP_CALLERS: &str = "tcp_callers";
 
 /// The secrets of a proxy: its certificate with the issuers, its key, and the roots, all in PEM.
 pub(crate) fn secrets(chain: &str, key: &str, roots: &str) -> [Resource; 2] {
@@ -23,18 +26,38 @@ pub(crate) fn secrets(chain: &str, key: &str, roots: &str) -> [Resource; 2] {
     [Resource::new(LEAF, &leaf), Resource::new(ROOTS, &roots)]
 }
 
+/// The roots, with the callers that may complete a handshake for TCP. The RBAC filter judges a caller only at its first
+/// byte, so a denied one could read from an application that speaks first. Envoy can list accepted names only.
+pub(crate) fn tcp_callers(input: &Inbound<'_>, roots: &str) -> Resource {
+    let is_allowed = |caller: &&str| {
+        !input.settings.denies_callers
+            && decide(input.intentions.iter().copied(), caller, input.service, input.default).is_allowed()
+    };
+    let mut context = CertificateValidationContext { trusted_ca: Some(roots.into()), ..Default::default() };
+    if !is_allowed(&ANY) {
+        let callers = input.intentions.iter().map(|intention| intention.source.name.as_str()).filter(is_allowed);
+        // An empty list would accept every name.
+        context.match_typed_subject_alt_names = callers.map(input.id).chain(["none".to_owned()]).map(san).collect();
+    }
+    let secret = TlsSecret { name: TCP_CALLERS.to_owned(), tls_certificate: None, validation_context: Some(context) };
+    Resource::new(TCP_CALLERS, &secret)
+}
+
 /// A cluster whose instances are called with mutual TLS, and have to be one of `peers`.
 pub(crate) fn with_tls(cluster: Cluster, limits: &TlsLimits, peers: &[String], sni: &str, protocol: &str) -> Cluster {
     // Offer only the version that Envoy will speak.
     let alpn = http_versions(protocol).first().map(std::slice::from_ref).unwrap_or_default();
-    let context = UpstreamTlsContext { common_tls_context: Some(context(limits, peers, alpn)), sni: sni.to_owned() };
+    let context =
+        UpstreamTlsContext { common_tls_context: Some(context(limits, ROOTS, peers, alpn)), sni: sni.to_owned() };
     Cluster { transport_socket: Some(socket(&context)), ..cluster }
 }
 
-/// The socket for callers, which accepts every certificate of the mesh.
+/// The socket for callers.
 pub(super) fn for_callers(limits: &TlsLimits, protocol: &str) -> TransportSocket {
+    let alpn = http_versions(protocol);
+    let roots = if alpn.is_empty() { TCP_CALLERS } else { ROOTS };
     socket(&DownstreamTlsContext {
-        common_tls_context: Some(context(limits, &[], http_versions(protocol))),
+        common_tls_context: Some(context(limits, roots, &[], alpn)),
         require_client_certificate: Some(true),
     })
 }
@@ -49,12 +72,8 @@ fn http_versions(protocol: &str) -> &'static [&'static str] {
 }
 
 /// The common settings; the peer is one of the services with these SPIFFE ids, or any.
-fn context(limits: &TlsLimits, peers: &[String], alpn: &[&str]) -> CommonTlsContext {
+fn context(limits: &TlsLimits, roots: &str, peers: &[String], alpn: &[&str]) -> CommonTlsContext {
     let secret = |name: &str| SecretReference { name: name.to_owned(), sds_config: Some(ConfigSource::same_stream()) };
-    let san = |id: &String| SubjectAltNameMatcher {
-        san_type: SubjectAltNameMatcher::URI,
-        matcher: Some(StringMatcher { exact: Some(id.clone()), ignore_case: true, ..StringMatcher::default() }),
-    };
     CommonTlsContext {
         tls_params: Some(TlsParameters {
             tls_minimum_protocol_version: limits.min as i32,
@@ -66,11 +85,16 @@ fn context(limits: &TlsLimits, peers: &[String], alpn: &[&str]) -> CommonTlsCont
         combined_validation_context: Some(CombinedValidationContext {
             default_validation_context: Some(CertificateValidationContext {
                 trusted_ca: None,
-                match_typed_subject_alt_names: peers.iter().map(san).collect(),
+                match_typed_subject_alt_names: peers.iter().cloned().map(san).collect(),
             }),
-            validation_context_sds_secret_config: Some(secret(ROOTS)),
+            validation_context_sds_secret_config: Some(secret(roots)),
         }),
     }
+}
+
+fn san(id: String) -> SubjectAltNameMatcher {
+    let matcher = StringMatcher { exact: Some(id), ignore_case: true, ..StringMatcher::default() };
+    SubjectAltNameMatcher { san_type: SubjectAltNameMatcher::URI, matcher: Some(matcher) }
 }
 
 fn socket(context: &impl Typed) -> TransportSocket {
