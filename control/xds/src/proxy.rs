@@ -203,7 +203,7 @@ fn add_inbound(
     };
     let (listener, application) = inbound(&input);
     let (listeners, clusters) = exposed(settings, bind, host);
-    wanted.add(Kind::Secret, Arc::new(tcp_callers(&input, &roots(registry))));
+    wanted.add(Kind::Secret, Arc::new(tcp_callers(input.allowed_callers(), &roots(registry))));
     intention_filters(&input).into_iter().for_each(|filter| wanted.add(Kind::Filter, Arc::new(filter)));
     listeners.into_iter().chain([listener]).for_each(|listener| wanted.add(Kind::Listener, Arc::new(listener)));
     for cluster in clusters.iter().chain([&application]) {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use callboard_node::connect::envoy::ProxySettings;
 use callboard_proto::config_entry::{Action, SourceIntention};
-use callboard_proto::intention::Intention;
+use callboard_proto::intention::{ANY, Intention, decide};
 
 use super::cluster::http_version;
 use super::input::{Input, Resource};
@@ -79,6 +79,18 @@ pub(crate) struct Inbound<'a> {
     pub(crate) default: Action,
     /// The SPIFFE id of a service.
     pub(crate) id: &'a dyn Fn(&str) -> String,
+}
+
+impl Inbound<'_> {
+    /// The SPIFFE ids of the callers that may connect by TCP; `None` if callers without an intention may, too.
+    pub(crate) fn allowed_callers(&self) -> Option<Vec<String>> {
+        let is_allowed = |caller: &&str| {
+            !self.settings.denies_callers
+                && decide(self.intentions.iter().copied(), caller, self.service, self.default).is_allowed()
+        };
+        let named = self.intentions.iter().map(|intention| intention.source.name.as_str());
+        (!is_allowed(&ANY)).then(|| named.filter(is_allowed).map(self.id).collect())
+    }
 }
 
 /// The filters that enforce intentions. They are apart from the listener, which would close its connections if it changed.

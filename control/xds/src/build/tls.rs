@@ -2,10 +2,8 @@
 //! of their own (SDS), so that replacing them closes no connection.
 
 use callboard_node::connect::envoy::TlsLimits;
-use callboard_proto::intention::{ANY, decide};
 
 use super::input::Resource;
-use super::proxy::Inbound;
 use crate::message::{
     CertificateValidationContext, Cluster, CombinedValidationContext, CommonTlsContext, ConfigSource,
     DownstreamTlsContext, SecretReference, StringMatcher, SubjectAltNameMatcher, TlsCertificate, TlsParameters,
@@ -28,16 +26,11 @@ pub(crate) fn secrets(chain: &str, key: &str, roots: &str) -> [Resource; 2] {
 
 /// The roots, with the callers that may complete a handshake for TCP. The RBAC filter judges a caller only at its first
 /// byte, so a denied one could read from an application that speaks first. Envoy can list accepted names only.
-pub(crate) fn tcp_callers(input: &Inbound<'_>, roots: &str) -> Resource {
-    let is_allowed = |caller: &&str| {
-        !input.settings.denies_callers
-            && decide(input.intentions.iter().copied(), caller, input.service, input.default).is_allowed()
-    };
+pub(crate) fn tcp_callers(allowed: Option<Vec<String>>, roots: &str) -> Resource {
     let mut context = CertificateValidationContext { trusted_ca: Some(roots.into()), ..Default::default() };
-    if !is_allowed(&ANY) {
-        let callers = input.intentions.iter().map(|intention| intention.source.name.as_str()).filter(is_allowed);
+    if let Some(allowed) = allowed {
         // An empty list would accept every name.
-        context.match_typed_subject_alt_names = callers.map(input.id).chain(["none".to_owned()]).map(san).collect();
+        context.match_typed_subject_alt_names = allowed.into_iter().chain(["none".to_owned()]).map(san).collect();
     }
     let secret = TlsSecret { name: TCP_CALLERS.to_owned(), tls_certificate: None, validation_context: Some(context) };
     Resource::new(TCP_CALLERS, &secret)
