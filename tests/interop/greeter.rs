@@ -113,7 +113,7 @@ async fn serve(stream: TcpStream, name: &'static str, shared: Arc<Shared>) -> st
 }
 
 /// The response of a unary call: a `google.protobuf.StringValue`. The header `x-seen` has the name, the path and the user;
-/// the path `/silent` is never answered.
+/// the path `/silent` is never answered, and `/500` has that status.
 async fn answer(
     request: Request<Incoming>,
     name: &str,
@@ -124,8 +124,10 @@ async fn answer(
     if head.uri.path() == "/silent" {
         std::future::pending::<()>().await;
     }
-    let user = head.headers.get("x-user").and_then(|user| user.to_str().ok()).unwrap_or("-");
+    let users: Vec<_> = head.headers.get_all("x-user").iter().filter_map(|user| user.to_str().ok()).collect();
+    let user = if users.is_empty() { "-".to_owned() } else { users.join(",") };
     let response = Response::builder()
+        .status(if head.uri.path() == "/500" { 500 } else { 200 })
         .header("content-type", "application/grpc")
         .header("x-seen", format!("{name} {} {user}", head.uri.path()));
     if fails {

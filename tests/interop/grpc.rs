@@ -45,7 +45,7 @@ enum Ring {
 type Counts = BTreeMap<String, usize>;
 
 /// A running program that calls `greeter`.
-struct Calls {
+pub(crate) struct Calls {
     process: Process,
     input: ChildStdin,
     /// The errors of failed calls.
@@ -53,13 +53,13 @@ struct Calls {
 }
 
 impl Calls {
-    fn start(command: &mut Command, http: &Http) -> Self {
+    pub(crate) fn start(command: &mut Command, http: &Http) -> Self {
         let (process, input) = Process::with_input(command.env("GRPC_XDS_BOOTSTRAP_CONFIG", bootstrap(http, &[])));
         Self { process, input, failed: Vec::new() }
     }
 
     /// Calls once for a user, and returns the name of the instance.
-    fn once(&mut self, user: &str) -> String {
+    pub(crate) fn once(&mut self, user: &str) -> String {
         writeln!(self.input, "{user}").expect("the program reads its input");
         let answer = self.process.line(LIMIT);
         // The names of instances have one letter.
@@ -274,7 +274,7 @@ fn grpc_in_javascript_follows_instances_and_rules() {
 }
 
 /// Starts Envoy with the upstream `greeter`, and returns it when it listens for calls.
-fn envoy_for_greeter(program: &Path, http: &Http) -> (Process, Http) {
+pub(crate) fn envoy_for_greeter(program: &Path, http: &Http) -> (Process, Http) {
     http.put_json("/v1/config", &json!({"Kind": "service-defaults", "Name": "greeter", "Protocol": "grpc"}));
     let upstream = Http::new(([127, 0, 0, 1], free_port()).into());
     let proxy = json!({"Upstreams": [{"DestinationName": "greeter", "LocalBindPort": upstream.address.port()}]});
@@ -415,4 +415,21 @@ fn no_call_fails_when_rules_changed_while_the_client_had_no_node() {
     });
     calls.until_only("the other subset is called", &["b"]);
     calls.none_failed();
+}
+
+#[test]
+#[ignore = "needs Python packages: cargo verify"]
+fn grpc_forgets_the_last_instance_after_a_reconnect() {
+    let python = needs::python("requests");
+    let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
+    let node = Node::durable_with(folder.path(), &["-grpc-port", &free_port().to_string()]);
+    let last = Greeter::start("a");
+    last.register(&node.http, "greeter", &json!({}));
+    let mut calls = Calls::start(&mut script(&python, "calls", &node.http), &node.http);
+    calls.until_only("the instance is called", &["a"]);
+    let node = node.killed_and_started_in_place();
+    // The node withholds the removal for 30 s while the instance accepts connections.
+    drop(last);
+    let _ = node.http.put("/v1/agent/service/deregister/a", "").ok();
+    wait::until_true("an empty list of endpoints", LIMIT, || calls.once("").contains("no localities"));
 }

@@ -30,6 +30,8 @@ class Instance:
 
     def __init__(self, service, name, **fields):
         self.name, self.fails, self.pause = name, False, 0
+        self.open = threading.Event()
+        self.open.set()
         handler = grpc.unary_unary_rpc_method_handler(self.answer)
         self.server = grpc.server(futures.ThreadPoolExecutor(16))
         self.server.add_generic_rpc_handlers((grpc.method_handlers_generic_handler("demo.Greeter", {"Hello": handler}),))
@@ -44,6 +46,7 @@ class Instance:
         put("/v1/agent/service/register", row | self.fields | fields)
 
     def answer(self, request, context):
+        self.open.wait()
         time.sleep(self.pause)
         if self.fails:
             context.abort(grpc.StatusCode.UNAVAILABLE, "told to fail")
@@ -248,6 +251,43 @@ def hashing():
     until("the ring follows weights", share)
 
 
+def names():
+    instances = [Instance("greeter", name) for name in "abc"] + [Instance("spare", "s")]
+    put("/v1/config", {"Kind": "proxy-defaults", "Name": "global", "Config": {"protocol": "grpc"}})
+    balancer = {"Policy": "ring_hash", "HashPolicies": [{"Field": "header", "FieldValue": "X-User"}]}
+    put("/v1/config", {"Kind": "service-resolver", "Name": "greeter", "LoadBalancer": balancer})
+    canary = {"Match": {"HTTP": {"Header": [{"Name": "X-Canary", "Exact": "1"}]}}, "Destination": {"Service": "spare"}}
+    put("/v1/config", {"Kind": "service-router", "Name": "greeter", "Routes": [canary]})
+    caller = Caller("greeter")
+    stays = lambda it: sum(it[one.name] > 0 for one in instances[:3]) == 1
+    until_count("a user stays at an instance", caller, stays, x_user="u")
+    until_count("the route is followed", caller, lambda it: it["s"] == 100, x_canary="1")
+    splits = [{"Weight": 50, "Service": "spare"}, {"Weight": 50}]
+    put("/v1/config", {"Kind": "service-splitter", "Name": "greeter", "Splits": splits})
+    until_count("a user stays behind the second split", caller, lambda it: it["s"] > 0 and stays(it), x_user="u")
+
+
+def unlimited():
+    instances = [Instance("greeter", name) for name in "ab"]
+    caller = Caller("greeter")
+    until_count("the instances are called", caller, lambda it: it["a"] > 0 and it["b"] > 0)
+    for instance in instances:
+        instance.open.clear()
+    waiting = [caller.call.future(b"", timeout=60) for _ in range(1100)]
+    for instance in instances:
+        instance.open.set()
+    assert {call.result() for call in waiting} == {b"a", b"b"}
+
+
+def ejection():
+    instances = [Instance("greeter", name) for name in "abcde"]
+    eject = {"Defaults": {"PassiveHealthCheck": {"Interval": "1s", "MaxFailures": 2}}}
+    put("/v1/config", {"Kind": "service-defaults", "Name": "greeter", "Protocol": "grpc", "UpstreamConfig": eject})
+    for instance in instances[:2]:
+        instance.fails = True
+    until_count("both failing instances are ejected", Caller("greeter"), lambda it: set(it) == set("cde"))
+
+
 def calls():
     # The answer is a google.protobuf.StringValue: a tag, the length, and the text.
     caller = Caller("greeter", read=lambda message: message[2:])
@@ -255,5 +295,6 @@ def calls():
         print(caller.once(x_user=line.strip()), flush=True)
 
 
-{"calls": calls, "rules": rules, "zones": zones, "restart": restart, "hashing": hashing}[sys.argv[1]]()
+PARTS = (calls, rules, zones, restart, hashing, names, unlimited, ejection)
+{part.__name__: part for part in PARTS}[sys.argv[1]]()
 print("done", flush=True)

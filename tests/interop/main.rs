@@ -29,6 +29,8 @@ mod tools;
 mod traefik;
 mod unmodified;
 mod xds;
+mod xds_accepted;
+mod xds_effects;
 
 use callboard_tests::port::free_port;
 

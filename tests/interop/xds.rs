@@ -19,7 +19,7 @@ use crate::{file, free_port};
 
 const LIMIT: Duration = Duration::from_secs(30);
 
-fn node() -> Node {
+pub(crate) fn node() -> Node {
     Node::dev_with(&["-grpc-port", &free_port().to_string()])
 }
 
@@ -107,6 +107,24 @@ fn grpc_and_the_sdk_select_the_same_instance_for_a_key() {
     for (user, served) in said["served"].as_object().expect("the users are listed") {
         assert_eq!(selected(&ports, user), served.as_str().expect("the response is a name"), "{user}");
     }
+}
+
+#[test]
+#[ignore = "needs Python packages: cargo verify"]
+fn grpc_reads_header_names_in_any_case() {
+    finish(start(&needs::python("requests"), "names", &node(), &[]));
+}
+
+#[test]
+#[ignore = "needs Python packages: cargo verify"]
+fn grpc_has_no_limit_of_calls_by_default() {
+    finish(start(&needs::python("requests"), "unlimited", &node(), &[]));
+}
+
+#[test]
+#[ignore = "needs Python packages: cargo verify"]
+fn grpc_ejects_up_to_half_of_the_instances_by_default() {
+    finish(start(&needs::python("requests"), "ejection", &node(), &[]));
 }
 
 #[test]

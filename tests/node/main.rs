@@ -21,3 +21,4 @@ mod private;
 mod service_links;
 mod tls;
 mod wire;
+mod xds;

@@ -10,7 +10,7 @@ use serde_json::{Map, Value};
 
 use crate::handlers::{
     acl, agent, catalog, changes, config_entry, connect, coordinate, decisions, event, gateway, health, kv, operator,
-    query, resolve, session, snapshot, status, traffic, txn, ui,
+    query, resolve, session, snapshot, status, traffic, txn, ui, xds,
 };
 use crate::route::{self, Operation, Route, ready};
 use crate::route_schema::schema_of;
@@ -58,6 +58,7 @@ const FAMILIES: &[&[Route]] = &[
     snapshot::ROUTES,
     status::ROUTES,
     traffic::ROUTES,
+    xds::ROUTES,
     txn::ROUTES,
     ui::ROUTES,
     OPENAPI,

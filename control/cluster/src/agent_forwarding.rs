@@ -22,6 +22,20 @@ const CONNECT_MAX: Duration = Duration::from_secs(2);
 const RULES_MAX: Duration = Duration::from_secs(2);
 
 impl Cluster {
+    /// Has a certain server respond to an HTTP read about its own state.
+    ///
+    /// # Errors
+    /// If it does not respond in time.
+    pub async fn ask_peer_over_http(
+        &self,
+        server: SocketAddr,
+        request: Request<Bytes>,
+        timeout: Duration,
+    ) -> Result<Response<Bytes>, Error> {
+        let response = self.forwarder.client.request(server, Lane::General, request, timeout).await;
+        response.map_err(|error| Error::Forwarded(error.to_string().into()))
+    }
+
     /// Opens a connection to a server, for the streaming requests of clients.
     ///
     /// # Errors

@@ -9,6 +9,7 @@ use std::sync::{Arc, Once, Weak};
 
 use callboard_cluster::Cluster;
 use callboard_cluster::acl::Access;
+use callboard_node::catalog::client_rules::remove_unusable;
 use callboard_node::catalog::grpc_rules::ignored_by_grpc;
 use callboard_node::catalog::service_entry;
 use callboard_node::connect::domain;
@@ -62,7 +63,7 @@ pub(crate) struct Feeds {
 }
 
 impl Feeds {
-    /// `ignored_rules` counts the rules that gRPC clients ignore.
+    /// `ignored_rules` counts the rules that clients ignore.
     pub(crate) fn new(ignored_rules: Gauge) -> Feeds {
         Feeds { feeds: Arc::default(), ignored: IgnoredRules::counted_by(ignored_rules) }
     }
@@ -189,11 +190,12 @@ impl Feed {
         let (service, request) =
             (self.key.service.as_str(), &ChainRequest { override_protocol, ..ChainRequest::default() });
         let asked = Asked { service, datacenter: source.datacenter, trust_domain: &trust_domain, request };
-        let chain = registry.chain(asked).map_err(|error| error.to_string())?;
-        let ignored = match self.key.client {
+        let mut chain = registry.chain(asked).map_err(|error| error.to_string())?;
+        let mut ignored = match self.key.client {
             ClientKind::Envoy => Vec::new(),
             _ => ignored_by_grpc(&chain),
         };
+        ignored.extend(remove_unusable(&mut chain));
         let mut backends = BTreeMap::new();
         let mut is_known = false;
         for target in chain.targets.values().filter(|target| target.datacenter == **source.datacenter) {
@@ -236,7 +238,8 @@ impl Feed {
         source: &Source<'_>,
     ) -> Result<(Vec<Backend>, Addresses), String> {
         let Source { datacenter, access, .. } = source;
-        let name = ServiceName::parse(&target.service).map_err(|error| error.to_string())?;
+        // A stored rule may name a service that cannot exist, which must not stop the other rules.
+        let Ok(name) = ServiceName::parse(&target.service) else { return Ok(Default::default()) };
         let filter = Filter::<ServiceEntry>::parse(&target.subset.filter).map_err(|error| error.to_string())?;
         let rows: Vec<(&Arc<Node>, &Arc<Instance>)> = match self.key.client {
             ClientKind::Envoy => registry.mesh_service(&name).collect(),

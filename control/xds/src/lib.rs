@@ -13,6 +13,7 @@ mod feed;
 mod ignored;
 mod message;
 mod proxy;
+mod rejected;
 mod relay;
 mod removal;
 mod serve;

@@ -18,10 +18,16 @@ use crate::message::{ResourceError, ResourceName, RpcStatus};
 use crate::view::{Kind, Names, View, Wanted};
 
 /// Builds the view of a gRPC client. Every service name gets resources, even if the service is not registered yet.
+/// `known` collects the services that have had an instance during this stream.
 ///
 /// # Errors
 /// Names the missing permission if the client may see none of its services.
-pub(crate) fn view(xds: &Xds, client: &Client, names: &dyn Names) -> Result<View, Status> {
+pub(crate) fn view(
+    xds: &Xds,
+    client: &Client,
+    names: &dyn Names,
+    known: &mut BTreeSet<String>,
+) -> Result<View, Status> {
     // A listener's name may include the port from the application's target URL.
     let mut services: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     for name in names.of(Kind::Listener) {
@@ -72,6 +78,8 @@ pub(crate) fn view(xds: &Xds, client: &Client, names: &dyn Names) -> Result<View
         }));
     }
     let (built, subscription) = read(xds, &access, &feeds, Topic::PERMISSIONS);
+    known.retain(|service| services.contains_key(service.as_str()));
+    let is_foreign = names.has_foreign_endpoints(&xds.cluster.id());
     let mut wanted = Wanted::default();
     for (built, (service, listeners)) in built.iter().zip(&services) {
         let Some(built) = built else { continue };
@@ -82,8 +90,12 @@ pub(crate) fn view(xds: &Xds, client: &Client, names: &dyn Names) -> Result<View
             }
         }
         built.encoded.iter().for_each(|cluster| wanted.add(Kind::Cluster, cluster.clone()));
-        // If the registry knows no instance of the service, the client keeps the endpoints that it has.
-        if built.is_known || !names.has_endpoints() {
+        // After a loss of data, the client keeps its endpoints until this registry has known an instance of the service.
+        let was_known = known.contains(*service);
+        if built.is_known && !was_known {
+            known.insert((*service).to_owned());
+        }
+        if built.is_known || was_known || !is_foreign {
             built.routes.iter().for_each(|routes| wanted.add(Kind::Routes, routes.clone()));
             built.endpoints.iter().for_each(|endpoints| wanted.add(Kind::Endpoints, endpoints.clone()));
         }

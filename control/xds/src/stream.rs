@@ -18,13 +18,14 @@ use callboard_node::telemetry::GaugeGuard;
 use futures_util::Stream;
 use tokio::time::Instant;
 use tonic::{Status, Streaming};
-use tracing::{debug, warn};
+use tracing::debug;
 
 use crate::build::{ClientKind, Resource, plain_cluster};
 use crate::client::Client;
 use crate::feed::Feed;
 use crate::ignored::Held;
 use crate::message::{DiscoveryRequest, DiscoveryResponse, ResourceError};
+use crate::rejected::Rejected;
 use crate::view::{ByName, Kind, Names, Wanted};
 use crate::{Xds, services};
 
@@ -55,6 +56,14 @@ struct Interest {
     awaits_answer: bool,
     /// The version that it brought from an earlier stream.
     brought: String,
+    rejected: Rejected,
+}
+
+impl Interest {
+    /// Whether the client brought a version from another registry than the one with this ID.
+    fn is_foreign(&self, registry: &str) -> bool {
+        !self.brought.is_empty() && self.brought.split_once('.').is_none_or(|(id, _)| id != registry)
+    }
 }
 
 /// The interests of a client by type.
@@ -65,8 +74,8 @@ impl Names for Interests {
         Box::new(self[kind as usize].names.iter().map(String::as_str))
     }
 
-    fn has_endpoints(&self) -> bool {
-        !self[Kind::Endpoints as usize].brought.is_empty()
+    fn has_foreign_endpoints(&self, registry: &str) -> bool {
+        self[Kind::Endpoints as usize].is_foreign(registry)
     }
 }
 
@@ -78,6 +87,8 @@ pub(crate) struct ClientStream {
     requests: Streaming<DiscoveryRequest>,
     interests: Interests,
     wanted: Wanted,
+    /// The called services that have had an instance during this stream.
+    known: BTreeSet<String>,
     /// The errors for names that get no resource.
     errors: Vec<ResourceError>,
     /// Keeps the feeds alive.
@@ -108,6 +119,7 @@ pub(crate) fn open(
         requests,
         interests: Default::default(),
         wanted: Wanted::default(),
+        known: BTreeSet::new(),
         errors: Vec::new(),
         feeds: Vec::new(),
         ignored: None,
@@ -190,11 +202,12 @@ impl ClientStream {
             // Ignore a stale request, sent before the client received the last response.
             return Ok(());
         }
-        interest.awaits_answer = false;
-        if let Some(error) = request.error_detail {
-            self.xds.telemetry.xds().refused.inc();
-            let client = self.client.as_ref().map(|client| client.id.as_str()).unwrap_or_default();
-            warn!(client, kind = request.type_url, reason = error.message, "an xDS client refused resources");
+        // Later requests with the same nonce only change the subscription.
+        if std::mem::take(&mut interest.awaits_answer) {
+            match request.error_detail.zip(self.client.as_ref()) {
+                Some((error, client)) => interest.rejected.nack(&self.xds, client, kind, &error.message),
+                None => interest.rejected.ack(),
+            }
         }
         let names: BTreeSet<String> = request.resource_names.into_iter().collect();
         if !interest.is_asked {
@@ -205,6 +218,7 @@ impl ClientStream {
         interest.everything |= names.contains("*");
         let is_new = names != interest.names || is_first;
         interest.has.retain(|name, _| interest.everything || names.contains(name));
+        interest.rejected.retain(&names);
         interest.names = names;
         if self.interests.iter().map(|interest| interest.names.len()).sum::<usize>() > NAMES_MAX {
             return Err(Status::resource_exhausted(format!("one client may ask for at most {NAMES_MAX} resources")));
@@ -226,7 +240,7 @@ impl ClientStream {
         let Some(client) = &self.client else { return Ok(()) };
         let view = match client.kind {
             ClientKind::Envoy => crate::proxy::view(&self.xds, client).await?,
-            _ => services::view(&self.xds, client, &self.interests)?,
+            _ => services::view(&self.xds, client, &self.interests, &mut self.known)?,
         };
         self.subscription = Some(view.subscription);
         self.feeds = view.feeds;
@@ -290,16 +304,20 @@ impl ClientStream {
     /// Whether the client has resources of another registry, while instances register again at this one after its start.
     fn knows_more(&self) -> bool {
         let registry = self.xds.cluster.id();
-        let is_other =
-            |brought: &str| !brought.is_empty() && brought.split_once('.').is_none_or(|(id, _)| id != registry);
-        self.xds.started.elapsed() < STARTING && self.interests.iter().any(|interest| is_other(&interest.brought))
+        self.xds.started.elapsed() < STARTING && self.interests.iter().any(|interest| interest.is_foreign(&registry))
     }
 
     /// Whether Envoy has the endpoints of every cluster, so that routes may name it.
     fn has_endpoints(&self) -> bool {
         let [clusters, endpoints, ..] = &self.interests;
         let expected = &self.wanted.0[Kind::Endpoints as usize];
-        clusters.has.keys().filter(|name| expected.contains_key(*name)).all(|name| endpoints.has.contains_key(name))
+        // Envoy never asks for the endpoints of a cluster that it has rejected.
+        let is_accepted = |name: &String| clusters.rejected.is_empty() || endpoints.names.contains(name);
+        clusters
+            .has
+            .keys()
+            .filter(|name| expected.contains_key(*name) && is_accepted(name))
+            .all(|name| endpoints.has.contains_key(name))
     }
 
     /// The resources of a type that the client should have now.
@@ -339,10 +357,13 @@ impl ClientStream {
         let due = self.due_of(kind);
         let registry = self.xds.cluster.id();
         let interest = &mut self.interests[kind as usize];
-        let changed: Vec<&Arc<Resource>> = due
+        let mut changed: Vec<&Arc<Resource>> = due
             .values()
             .filter(|new| interest.has.get(&new.name).is_none_or(|old| old.version != new.version))
             .collect();
+        if changed.is_empty() {
+            changed.extend(std::iter::from_fn(|| interest.rejected.next_suspect()).find_map(|name| due.get(&name)));
+        }
         let is_first = interest.nonce == 0;
         let is_due = match kind.is_complete() {
             true => is_first || !changed.is_empty() || due.len() != interest.has.len(),
@@ -357,6 +378,7 @@ impl ClientStream {
         let version = due.values().fold(0_u64, |sum, one| sum.rotate_left(7) ^ one.version);
         interest.nonce += 1;
         interest.awaits_answer = true;
+        interest.rejected.sent(kind, &renewed);
         let response = DiscoveryResponse {
             version_info: format!("{registry}.{version:016x}"),
             resources: resources.into_iter().map(|resource| resource.body.clone()).collect(),

@@ -75,6 +75,6 @@ pub(crate) struct View {
 pub(crate) trait Names {
     /// The names of one type.
     fn of(&self, kind: Kind) -> Box<dyn Iterator<Item = &str> + '_>;
-    /// Whether the client has endpoints from an earlier stream.
-    fn has_endpoints(&self) -> bool;
+    /// Whether the client brought endpoints from another registry than the one with this ID.
+    fn has_foreign_endpoints(&self, registry: &str) -> bool;
 }

@@ -90,6 +90,7 @@ pub(crate) const TABLE: &[(&str, &str, &str, Needs)] = &[
     ("DELETE", "/v1/decisions/maintenance/n1", "", Write(r#"'node:write' on "n1""#)),
     // Traffic summaries.
     ("PUT", "/v1/traffic", TRAFFIC, Write(r#"'service:write' on "web""#)),
+    ("GET", "/v1/xds/rejections", "", KnownToken),
     ("GET", "/v1/traffic", "", Rows(r#""web""#, r#""db""#)),
     // Recent changes.
     ("GET", "/v1/changes", "", Rows(r#""a/1""#, r#""b/1""#)),

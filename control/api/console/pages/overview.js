@@ -3,6 +3,7 @@
 
 import { count, time } from "../lib/format.js";
 import { useData } from "../lib/live.js";
+import { usePolled } from "../lib/poll.js";
 import { link } from "../lib/router.js";
 import { html, useMemo } from "../lib/ui.js";
 import { Icon } from "../parts/icon.js";
@@ -16,6 +17,7 @@ import { FirstService } from "./first-service.js";
 /** @typedef {import("../parts/traffic.js").Traffic} Traffic */
 /** @typedef {{ Name: string, Total: number, Passing: number, Warning: number, Critical: number }} Counts */
 /** @typedef {{ Nodes: Counts[], Services: Counts[], Checks: Counts[] }} Totals */
+/** @typedef {{ Node: string, Client: string, Service: string, Resource: string, Reason: string }} Rejection */
 
 export default function Overview() {
   const totals = useData("/v1/internal/ui/catalog-overview?stale", [["service"], ["node"]]);
@@ -70,12 +72,13 @@ function Figures({ all: { Services, Nodes, Checks }, traffic }) {
 const URGENT_MAX = 50;
 
 /**
- * @typedef {object} Urgent a service or node with checks that do not pass, or a service whose calls fail
+ * @typedef {object} Urgent a service or node with checks that do not pass, a service whose calls fail, or a client that rejects its configuration
  * @property {string} name
  * @property {string} href
  * @property {string} status
  * @property {string} what
  * @property {number} weight the heaviest rows come first
+ * @property {string} [key] tells rows with the same link apart
  * @property {string} [message]
  * @property {Problem} [problem]
  */
@@ -85,7 +88,9 @@ function Attention({ services, problems }) {
   const critical = useData("/v1/health/state/critical?stale", [["service"], ["node"]]);
   const warning = useData("/v1/health/state/warning?stale", [["service"], ["node"]]);
   const ofChecks = useMemo(() => (critical.value && warning.value ? rows([...critical.value, ...warning.value], services) : undefined), [critical.value, warning.value, services]);
-  const urgent = ofChecks && [...(problems ?? []).map(rowOfCalls), ...ofChecks].sort(byUrgency);
+  /** @type {Rejection[]} */
+  const rejections = usePolled("/v1/xds/rejections").value?.Rejections ?? [];
+  const urgent = ofChecks && [...rejections.map(rowOfRejection), ...(problems ?? []).map(rowOfCalls), ...ofChecks].sort(byUrgency);
   return html`<section class="card">
     <h2>Needs attention</h2>
     ${urgent === undefined
@@ -94,8 +99,8 @@ function Attention({ services, problems }) {
         ? html`<p class="calm"><${StatusBadge} status="passing">All checks pass<//></p>`
         : html`<ul class="urgent">
             ${urgent.slice(0, URGENT_MAX).map(
-              ({ name, href, status, what, message, problem }) =>
-                html`<li key=${problem ? `calls ${href}` : href}>
+              ({ name, href, status, what, message, problem, key }) =>
+                html`<li key=${key ?? href}>
                   <${StatusBadge} status=${status} />
                   <div>
                     <a href=${href}>${name}</a> <span class="soft">${what}</span>
@@ -112,7 +117,18 @@ function Attention({ services, problems }) {
 const byUrgency = (a, b) => b.weight - a.weight || rank(b.status) - rank(a.status) || a.name.localeCompare(b.name);
 
 /** @type {(problem: Problem) => Urgent} */
-const rowOfCalls = (problem) => ({ name: problem.Service, href: link`services/${problem.Service}`, status: statusOf(problem), what: problem.Text, weight: problem.Critical ? 2 : 0, problem });
+const rowOfCalls = (problem) => ({ key: `calls ${problem.Service}`, name: problem.Service, href: link`services/${problem.Service}`, status: statusOf(problem), what: problem.Text, weight: problem.Critical ? 2 : 0, problem });
+
+/** @type {(rejection: Rejection, place: number) => Urgent} */
+const rowOfRejection = ({ Node, Client, Service, Resource, Reason }, place) => ({
+  key: `rejection ${place}`,
+  name: Client || "An xDS client",
+  href: Service ? link`services/${Service}` : link`nodes/${Node}`,
+  status: "critical",
+  what: `rejected its configuration (${Resource})`,
+  message: Reason,
+  weight: 2,
+});
 
 /**
  * One row for each service or node.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use callboard_cluster::acl::{Access, Denial};
+use callboard_node::catalog::client_rules::check_entry;
 use callboard_proto::Index;
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::config::ConfigShown;
@@ -63,6 +64,7 @@ async fn put(call: &mut Call<'_>) -> Result<Response, Failure> {
         access.permit(Resource::Service, service, Level::Read)?;
     }
     callboard_node::connect::envoy::MeshTls::validate(&entry).map_err(Failure::Refused)?;
+    check_entry(&entry).map_err(Failure::Refused)?;
     callboard::rate_limit::validate(&entry).map_err(Failure::Refused)?;
     check_external(&call.api.cluster.registry(), &entry).map_err(|error| Failure::Refused(error.to_string()))?;
     let body = String::from_utf8_lossy(&encode(&entry, false)).as_ref().into();

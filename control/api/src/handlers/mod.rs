@@ -22,3 +22,4 @@ pub(crate) mod status;
 pub(crate) mod traffic;
 pub(crate) mod txn;
 pub(crate) mod ui;
+pub(crate) mod xds;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use callboard_node::telemetry::RejectionReport;
 use serde_json::Value;
 
 use super::dns;
@@ -24,6 +25,8 @@ pub(super) struct NodeFacts {
     pub(super) catalogued: Option<Sight<Value>>,
     /// Memory and disk of its host.
     pub(super) host: Sight<Value>,
+    /// What xDS clients have rejected; `None` if the node does not have the route.
+    pub(super) rejections: Option<Sight<RejectionReport>>,
     /// Its metrics as Prometheus text.
     pub(super) metrics: Option<String>,
     /// The DNS response for the node's own service; none if it has no DNS server, or its port is unknown.
@@ -47,11 +50,12 @@ impl NodeFacts {
 /// # Errors
 /// If the node cannot be reached any more.
 pub(super) async fn examine(flags: &ClientFlags, api: &Api, host: Option<&str>) -> Result<NodeFacts, Failure> {
-    let (own, token, registered, host_info) = tokio::try_join!(
+    let (own, token, registered, host_info, rejections) = tokio::try_join!(
         api.look::<Value>(Target::new("/v1/agent/self")),
         api.look(Target::new("/v1/acl/token/self")),
         api.look(Target::new("/v1/agent/services")),
         api.look(Target::new("/v1/agent/host")),
+        api.look_if_known(Target::new("/v1/xds/rejections")),
     )?;
     let name = own.value().and_then(|own| own["Config"]["NodeName"].as_str()).map(str::to_owned);
     let catalogued = match &name {
@@ -66,6 +70,7 @@ pub(super) async fn examine(flags: &ClientFlags, api: &Api, host: Option<&str>) 
         registered,
         catalogued,
         host: host_info,
+        rejections,
         // Missing metrics are not a problem of the node.
         metrics: metrics.ok().map(|answer| String::from_utf8_lossy(&answer.body).into_owned()),
         dns: None,

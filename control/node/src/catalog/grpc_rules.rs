@@ -9,6 +9,11 @@ use callboard_proto::config_entry::{HttpMatch, RouteDestination};
 /// The conditions on which gRPC clients retry.
 pub const GRPC_RETRIES: [&str; 5] = ["cancelled", "deadline-exceeded", "internal", "resource-exhausted", "unavailable"];
 
+/// gRPC's limit for the retries of a call.
+pub const GRPC_RETRY_COUNT: u32 = 4;
+/// gRPC's default limit for the points of a hash ring.
+const GRPC_RING_SIZE: u64 = 4096;
+
 /// Whether a gRPC request can fulfil a condition.
 pub fn can_be_grpc(http: &HttpMatch) -> bool {
     http.query_param.is_empty() && (http.methods.is_empty() || http.methods.iter().any(|method| method == "POST"))
@@ -28,8 +33,12 @@ fn of_node(node: &Node) -> Vec<String> {
         }
     };
     for (number, route) in node.routes.iter().enumerate() {
-        let Some(to) = &route.definition.destination else { continue };
         let place = format!("route {} of service-router {:?}", number + 1, service(node));
+        let http = route.definition.matches.as_ref().and_then(|matches| matches.http.as_ref());
+        let on_binary = http.is_some_and(|http| http.header.iter().any(|header| is_binary(&header.name)));
+        name(on_binary, "a condition on a binary header", &place);
+        let Some(to) = &route.definition.destination else { continue };
+        name(to.num_retries > GRPC_RETRY_COUNT, &format!("NumRetries above {GRPC_RETRY_COUNT}"), &place);
         name(!to.prefix_rewrite.is_empty(), "PrefixRewrite", &place);
         name(to.request_headers.is_some(), "RequestHeaders", &place);
         name(to.response_headers.is_some(), "ResponseHeaders", &place);
@@ -45,10 +54,18 @@ fn of_node(node: &Node) -> Vec<String> {
         let place = format!("service-resolver {:?}", service(node));
         let other_hash = policy.hash_policies.iter().any(|source| source.field != "header");
         name(other_hash, "HashPolicies, except for headers,", &place);
+        let by_binary = policy.hash_policies.iter().any(|source| is_binary(&source.field_value));
+        name(by_binary, "a hash of a binary header", &place);
+        let is_large = policy.ring_hash_config.as_ref().is_some_and(|ring| ring.minimum_ring_size > GRPC_RING_SIZE);
+        name(is_large, &format!("MinimumRingSize above {GRPC_RING_SIZE}"), &place);
         name(policy.policy == "maglev", "Policy maglev (ring_hash is used)", &place);
         name(policy.policy == "random", "Policy random (round_robin is used)", &place);
     }
     found
+}
+
+fn is_binary(header: &str) -> bool {
+    header.to_ascii_lowercase().ends_with("-bin")
 }
 
 fn has_other_retries(to: &RouteDestination) -> bool {

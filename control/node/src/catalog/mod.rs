@@ -1,8 +1,10 @@
 //! Views of the registry that several interfaces share. All are pure functions.
 
+pub mod client_rules;
 pub mod explain;
 pub mod gateway;
 pub mod grpc_rules;
+pub mod header_value;
 mod service_entry;
 
 pub use service_entry::{instance_checks, service_entry};

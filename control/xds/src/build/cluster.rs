@@ -15,17 +15,25 @@ use crate::message::{
 
 /// The default number of consecutive failures after which Envoy ejects an instance.
 const FAILURES: u32 = 5;
-/// The default maximum share of instances that Envoy ejects, in percent. Envoy's own 10 % would eject none of nine.
+/// The default maximum share of instances that are ejected, in percent. The clients' own 10 % would eject none of nine.
 const EJECTED_SHARE: u32 = 50;
 /// gRPC clients eject by the share of failures in an interval, in percent.
 const FAILURE_SHARE: u32 = 50;
+/// Stands for no limit of concurrent calls. Without a value, gRPC fails calls above 1,024; Java's integers are signed.
+const UNLIMITED: u32 = i32::MAX.cast_unsigned();
+/// The clients' default for the minimum size of a ring. They reject a maximum below the minimum.
+const RING_SIZE: u64 = 1024;
+/// The maximum number of instances that least request compares. Envoy draws that many for each request.
+const CHOICES_MAX: u32 = 100;
+/// The longest duration that is sent, ten years. Clients reject or miscalculate much longer ones.
+const FOREVER: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 
 pub(super) fn cluster(input: &Input<'_>, end: &End<'_>) -> Cluster {
     let target = &end.resolver.target;
     let (name, settings) = (input.cluster_name(target), input.settings);
     let connect_timeout = match settings.connect_timeout_ms {
         0 => time(end.resolver.connect_timeout),
-        milliseconds => Some(Duration::from_millis(milliseconds)),
+        milliseconds => Some(Duration::from_millis(milliseconds).min(FOREVER)),
     };
     let source = EdsClusterConfig { eds_config: Some(ConfigSource::same_stream()), service_name: name.clone() };
     let stats = input.chain.targets.get(target).map(|target| target.name.clone()).unwrap_or_default();
@@ -38,7 +46,7 @@ pub(super) fn cluster(input: &Input<'_>, end: &End<'_>) -> Cluster {
         discovery_type: Some(Cluster::EDS),
         eds_cluster_config: Some(source),
         connect_timeout: connect_timeout.map(Into::into),
-        circuit_breakers: settings.limits.as_ref().map(circuit_breakers),
+        circuit_breakers: circuit_breakers(settings.limits.as_ref(), input.client),
         outlier_detection: check.map(|check| outlier_detection(&check, input.client)),
         // Critical instances are never called, however many there are.
         common_lb_config: Some(CommonLbConfig { healthy_panic_threshold: Some(Percent { value: 0.0 }) }),
@@ -48,9 +56,10 @@ pub(super) fn cluster(input: &Input<'_>, end: &End<'_>) -> Cluster {
     with_policy(cluster, end.policy, input.client)
 }
 
-/// A length of time, if the entry has one.
+/// A length of time, if the entry has one. Clients round down to milliseconds, and 0 has another meaning.
 pub(super) fn time(given: GoDuration) -> Option<Duration> {
-    u64::try_from(given.0).ok().filter(|nanos| *nanos > 0).map(Duration::from_nanos)
+    let nanos = u64::try_from(given.0).ok().filter(|nanos| *nanos > 0)?;
+    Some(Duration::from_nanos(nanos).clamp(Duration::from_millis(1), FOREVER))
 }
 
 /// HTTP/2 towards the instances, where they need it.
@@ -63,27 +72,29 @@ pub(super) fn http_version(protocol: &str) -> BTreeMap<String, crate::message::A
     BTreeMap::from([("envoy.extensions.upstreams.http.v3.HttpProtocolOptions".to_owned(), options.to_any())])
 }
 
-fn circuit_breakers(limits: &UpstreamLimits) -> CircuitBreakers {
+fn circuit_breakers(limits: Option<&UpstreamLimits>, client: ClientKind) -> Option<CircuitBreakers> {
+    let limits = limits.cloned().or_else(|| client.is_grpc().then(Default::default))?;
+    // In an entry, 0 stands for the default. A client would refuse every call.
+    let given = |limit: Option<u32>| limit.filter(|limit| *limit > 0).map(|limit| limit.min(UNLIMITED));
     let thresholds = Thresholds {
-        max_connections: limits.max_connections,
-        max_pending_requests: limits.max_pending_requests,
-        max_requests: limits.max_concurrent_requests,
+        max_connections: given(limits.max_connections),
+        max_pending_requests: given(limits.max_pending_requests),
+        max_requests: given(limits.max_concurrent_requests).or(client.is_grpc().then_some(UNLIMITED)),
     };
-    CircuitBreakers { thresholds: vec![thresholds] }
+    Some(CircuitBreakers { thresholds: vec![thresholds] })
 }
 
 fn outlier_detection(check: &PassiveHealthCheck, client: ClientKind) -> OutlierDetection {
     let common = OutlierDetection {
         interval: time(check.interval).map(Into::into),
         base_ejection_time: check.base_ejection_time.and_then(time).map(Into::into),
-        max_ejection_percent: check.max_ejection_percent,
+        max_ejection_percent: check.max_ejection_percent.or(Some(EJECTED_SHARE)),
         ..OutlierDetection::default()
     };
     let failures = Some(check.max_failures).filter(|failures| *failures > 0);
     if client == ClientKind::Envoy {
         return OutlierDetection {
             consecutive_5xx: failures,
-            max_ejection_percent: check.max_ejection_percent.or(Some(EJECTED_SHARE)),
             enforcing_consecutive_5xx: check.enforcing_consecutive_5xx,
             ..common
         };
@@ -103,12 +114,13 @@ fn with_policy(cluster: Cluster, settings: Option<&LoadBalancer>, client: Client
     let Some(settings) = settings else { return cluster };
     let given = |size: u64| Some(size).filter(|size| *size > 0);
     let ring = settings.ring_hash_config.as_ref().map(|ring| RingHashLbConfig {
-        minimum_ring_size: given(ring.minimum_ring_size),
+        minimum_ring_size: given(ring.minimum_ring_size)
+            .or(given(ring.maximum_ring_size).filter(|size| *size < RING_SIZE)),
         maximum_ring_size: given(ring.maximum_ring_size),
     });
     let least = settings.least_request_config.as_ref().map(|least| LeastRequest {
         // gRPC and Envoy refuse fewer than two choices.
-        choice_count: Some(least.choice_count.max(2)).filter(|_| least.choice_count > 0),
+        choice_count: Some(least.choice_count.clamp(2, CHOICES_MAX)).filter(|_| least.choice_count > 0),
     });
     match (settings.policy.as_str(), client) {
         ("ring_hash", _) | ("maglev", ClientKind::Grpc | ClientKind::GrpcCore) => {

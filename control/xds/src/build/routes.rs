@@ -1,6 +1,7 @@
 //! Routes: the router and the splitters of a chain.
 
-use callboard_node::catalog::grpc_rules::{GRPC_RETRIES, can_be_grpc};
+use callboard_node::catalog::grpc_rules::{GRPC_RETRIES, GRPC_RETRY_COUNT, can_be_grpc};
+use callboard_node::catalog::header_value::for_envoy;
 use callboard_proto::api::discovery_chain::{ResolverNode, RouteNode, SplitNode};
 use callboard_proto::config_entry::{
     HashPolicy as HashSource, HeaderMatch, HeaderModifiers, HttpMatch, LoadBalancer, QueryMatch, RouteDestination,
@@ -86,7 +87,8 @@ pub(super) fn header(given: &HeaderMatch) -> HeaderMatcher {
         ignore_case: given.ignore_case && given.regex.is_empty(),
     };
     HeaderMatcher {
-        name: given.name.clone(),
+        // gRPC compares names exactly, and those of its metadata are in lower case.
+        name: given.name.to_ascii_lowercase(),
         invert_match: given.invert,
         present_match: given.present.then_some(true),
         string_match: (!given.present).then_some(text),
@@ -120,7 +122,9 @@ fn action(input: &Input<'_>, node: &str) -> RouteAction {
     });
     let ends: Vec<(&SplitNode, &ResolverNode, Option<&LoadBalancer>)> = ends.collect();
     let clusters = ends.iter().filter_map(|(split, resolver, _)| weighted(input, split, resolver)).collect();
-    let first = ends.first().map(|(_, resolver, policy)| common(input, resolver, *policy)).unwrap_or_default();
+    // A route has one hash for all its clusters.
+    let policy = ends.iter().filter_map(|(.., policy)| *policy).find(|policy| !policy.hash_policies.is_empty());
+    let first = ends.first().map(|(_, resolver, _)| common(input, resolver, policy)).unwrap_or_default();
     RouteAction { weighted_clusters: Some(WeightedCluster { clusters }), ..first }
 }
 
@@ -192,9 +196,10 @@ fn retries(client: ClientKind, to: &RouteDestination) -> Option<RetryPolicy> {
         // gRPC reports a failed connection with this status.
         conditions.push("unavailable");
     }
+    let count = if client.is_grpc() { to.num_retries.min(GRPC_RETRY_COUNT) } else { to.num_retries };
     (!conditions.is_empty()).then(|| RetryPolicy {
         retry_on: conditions.join(","),
-        num_retries: Some(to.num_retries).filter(|retries| *retries > 0),
+        num_retries: Some(count).filter(|retries| *retries > 0),
         retriable_status_codes: codes,
     })
 }
@@ -203,7 +208,7 @@ fn hash_policy(source: &HashSource) -> HashPolicy {
     let name = source.field_value.clone();
     let mut policy = HashPolicy { terminal: source.terminal, ..HashPolicy::default() };
     match source.field.as_str() {
-        "header" => policy.header = Some(HashHeader { header_name: name }),
+        "header" => policy.header = Some(HashHeader { header_name: name.to_ascii_lowercase() }),
         "cookie" => {
             let settings = source.cookie_config.clone().unwrap_or_default();
             // A cookie without a lifetime expires with the session.
@@ -219,7 +224,7 @@ fn hash_policy(source: &HashSource) -> HashPolicy {
 /// The headers to add or replace, and those to remove.
 fn header_changes(changes: &HeaderModifiers) -> (Vec<HeaderValueOption>, Vec<String>) {
     let option = |(key, value): (&String, &String), append_action| HeaderValueOption {
-        header: Some(HeaderValue { key: key.clone(), value: value.clone() }),
+        header: Some(HeaderValue { key: key.clone(), value: for_envoy(value).into_owned() }),
         append_action,
     };
     let added = changes.add.iter().map(|pair| option(pair, HeaderValueOption::APPEND));

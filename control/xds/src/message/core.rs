@@ -161,14 +161,22 @@ pub(crate) struct StringMatcher {
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct RegexMatcher {
     #[prost(message, optional, tag = "1")]
-    pub(crate) google_re2: Option<()>,
+    pub(crate) google_re2: Option<GoogleRe2>,
     #[prost(string, tag = "2")]
     pub(crate) regex: String,
 }
 
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct GoogleRe2 {
+    #[prost(message, optional, tag = "1")]
+    pub(crate) max_program_size: Option<u32>,
+}
+
 impl From<&str> for RegexMatcher {
     fn from(regex: &str) -> RegexMatcher {
-        RegexMatcher { google_re2: Some(()), regex: regex.to_owned() }
+        // Replaces Envoy's limit of 100 instructions, also with a bootstrap file that does not raise it.
+        let engine = GoogleRe2 { max_program_size: Some(1 << 20) };
+        RegexMatcher { google_re2: Some(engine), regex: regex.to_owned() }
     }
 }
 

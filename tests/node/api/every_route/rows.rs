@@ -148,6 +148,7 @@ pub(super) const REQUESTS: &[(&str, &str, &str, Wait)] = &[
             "Endpoints": [{"ID": "web", "Node": "n1", "Calls": 5, "Ejected": "connect"}]}]}"#,
         Never,
     ),
+    ("GET", "/v1/xds/rejections", "", Never),
     ("GET", "/v1/traffic?service=web", "", Never),
     ("GET", "/v1/changes", "", Index),
     ("GET", "/v1/changes/topics", "", Index),

@@ -38,7 +38,7 @@ pub(crate) const STEPS: &[Step] = &[
         soak("data_plane", "chaos::", &[("CALLBOARD_CHAOS", "10m")])
     }),
     Step::new("console", "every action in a large fleet, and the figures", || soak("console", "::long_", &[])),
-    Step::new("clients", "Ansible, consul-client, py-consul's suite and a quiet gRPC stream", || {
+    Step::new("clients", "Ansible, consul-client, py-consul's suite, a quiet gRPC stream and random xDS rules", || {
         soak("interop", "::long_", &[])
     }),
     Step::new("packages", "the packages in a fresh Debian; needs root and debootstrap", packages),

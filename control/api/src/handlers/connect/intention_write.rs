@@ -3,6 +3,7 @@
 //! A write changes one source in a `service-intentions` entry. It is retried if the entry was changed in the meantime.
 //! An entry without sources is deleted.
 
+use callboard_node::catalog::client_rules::check_source;
 use callboard_proto::Index;
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::decode::{Unknown, from_slice};
@@ -33,7 +34,11 @@ async fn edit(call: &Call<'_>, destination: &str, change: &Edit<'_>) -> Result<(
             Some(ConfigEntry::Intentions(entry)) => (**entry).clone(),
             _ => ServiceIntentions { name: destination.to_owned(), ..ServiceIntentions::default() },
         };
+        let before = entry.sources.clone();
         change(&mut entry.sources)?;
+        // An unusable intention from an earlier release must not prevent a denial of another source.
+        let changed = |source: &&SourceIntention| !before.contains(source);
+        entry.sources.iter().filter(changed).try_for_each(check_source).map_err(Failure::BadRequest)?;
         let seen = row.map_or(Index::ZERO, |row| row.modified);
         let command = if entry.sources.is_empty() {
             if row.is_none() {

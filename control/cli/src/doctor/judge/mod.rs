@@ -6,6 +6,7 @@ mod cluster;
 mod connection;
 mod node;
 mod service;
+mod xds;
 
 use std::time::SystemTime;
 
@@ -27,6 +28,9 @@ pub(super) fn judge(facts: &Facts) -> Findings {
     }
     if let Some(node) = &facts.node {
         node::judge(&mut findings, node);
+        if let Some(rejections) = &node.rejections {
+            xds::judge(&mut findings, rejections);
+        }
     }
     if let Some(service) = &facts.service {
         service::judge(&mut findings, service);

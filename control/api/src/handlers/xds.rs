@@ -1,0 +1,74 @@
+//! `/v1/xds/rejections`: the configuration that Envoy and gRPC clients have rejected, at this node and at all servers.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use bytes::Bytes;
+use callboard_cluster::acl::Secret;
+use callboard_cluster::{Cluster, MemberStatus};
+use callboard_node::telemetry::{Rejection, RejectionReport};
+use callboard_proto::acl::{Level, Resource};
+use callboard_proto::api::meta::{FILTERED_BY_ACLS, TOKEN};
+use futures_util::future::join_all;
+use http::Request;
+
+use crate::reply::{Failure, Response, json, mark_filtered};
+use crate::request::Call;
+use crate::route::{Route, get};
+use crate::route_schema::*;
+
+const PATH: &str = "/v1/xds/rejections";
+/// How long another server may take.
+const SERVER_WAIT: Duration = Duration::from_secs(2);
+
+const LOCAL: &[Parameter] = &[parameter("local", "Do not ask the other servers", Value::Flag)];
+
+pub(crate) const ROUTES: &[Route] = &[Route {
+    path: PATH,
+    operations: &[get("List the configuration that xDS clients have rejected", |call| Box::pin(read(call)))
+        .with(&[LOCAL])
+        .returns(schema_of::<RejectionReport>())
+        .extension()],
+}];
+
+async fn read(call: &mut Call<'_>) -> Result<Response, Failure> {
+    call.read_options()?;
+    let (access, cluster) = (call.access()?, &call.api.cluster);
+    let mut report = RejectionReport { rejections: call.api.telemetry.xds().rejections.list(), ..Default::default() };
+    // A reason can quote the rules of any service.
+    report.rejections.retain(|_| access.allows(Resource::Operator, "", Level::Read));
+    let mut is_filtered = access.left_out();
+    if !call.params.has("local") {
+        let (members, token) = (cluster.members(), call.api.acl.token_of(call.token.as_ref()));
+        let alive = members.iter().filter(|member| member.status == MemberStatus::Alive).map(|member| &member.info);
+        let others: Vec<_> = alive.filter(|one| one.is_server() && one.name != cluster.local_member().name).collect();
+        let requests: Vec<_> = others.iter().map(|server| ask(cluster, server.rpc, &token)).collect();
+        let responses = join_all(requests).await;
+        for (server, response) in others.iter().zip(responses) {
+            match response {
+                Ok((rejections, filtered)) => {
+                    report.rejections.extend(rejections);
+                    is_filtered |= filtered;
+                }
+                Err(reason) => drop(report.unknown.insert(server.name.clone(), reason)),
+            }
+        }
+    }
+    let mut response = json(&report, call.pretty());
+    if is_filtered {
+        mark_filtered(&mut response);
+    }
+    Ok(response)
+}
+
+/// Returns the rejections at a server, and whether it left some out.
+async fn ask(cluster: &Cluster, server: SocketAddr, token: &Secret) -> Result<(Vec<Rejection>, bool), String> {
+    let request = Request::get(format!("/internal/http{PATH}?local&stale")).header(TOKEN, token.reveal().as_bytes());
+    let request = request.body(Bytes::new()).map_err(|error| error.to_string())?;
+    let response = cluster.ask_peer_over_http(server, request, SERVER_WAIT).await.map_err(|error| error.to_string())?;
+    if !response.status().is_success() {
+        return Err(format!("status {}", response.status()));
+    }
+    let report: RejectionReport = serde_json::from_slice(response.body()).map_err(|error| error.to_string())?;
+    Ok((report.rejections, response.headers().contains_key(FILTERED_BY_ACLS)))
+}
