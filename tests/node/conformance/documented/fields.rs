@@ -1,7 +1,8 @@
 //! Every documented field of a request body: sets it in a valid request and looks for its value in a read.
 //!
 //! A field without an entry in `answers.txt` is stored, and a read has its value. `answers.txt` has a reason for every other
-//! field, which the response of the node confirms.
+//! field, which the response of the node confirms. A field of a config entry or a proxy is honoured only if `effects.txt` names
+//! a test of its effect.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +13,7 @@ use callboard_tests::http::Http;
 use serde_json::{Value, json};
 
 use super::samples::{Samples, Step, leaves, without};
-use super::{Answer, Answers, Operation, letters, node, objects, operations, tests};
+use super::{Answer, Answers, Operation, data, letters, lines, node, objects, operations, source_of, tests};
 
 /// How to send a body of an operation and read what was stored. In paths, `{Field}` is a field of the response or the body.
 struct Exchange {
@@ -197,6 +198,7 @@ impl Exchange {
 #[derive(Default)]
 struct Row {
     honoured: BTreeSet<String>,
+    stored: BTreeSet<String>,
     refused: BTreeSet<String>,
     harmless: BTreeSet<String>,
 }
@@ -238,6 +240,7 @@ struct Comparison {
     http: Http,
     samples: Samples,
     answers: Answers,
+    effects: BTreeMap<String, String>,
     description: Value,
     number: usize,
     /// What reads show after a request without the field, by operation and body.
@@ -301,7 +304,11 @@ impl Comparison {
         let row = self.rows.entry((label.clone(), place)).or_default();
         match (observed, answer) {
             (Ok(true), None | Some(Answer::Tested(_) | Answer::Renamed(_))) => {
-                row.honoured.insert(field.clone());
+                let needs_test = operation.path == "/v1/config" || way.iter().any(|step| step.object == "Proxy");
+                // Gateways share objects with other entries, but nothing serves them.
+                let is_tested = self.effects.contains_key(&format!("{object}.{field}")) && !body.ends_with("-gateway");
+                let column = if needs_test && !is_tested { &mut row.stored } else { &mut row.honoured };
+                column.insert(field.clone());
                 // The description leaves config entries open, since each kind has its own fields, and has one name for a field.
                 if operation.path == "/v1/config" || field == "ScriptArgs" || shown_as != *field {
                     return;
@@ -339,6 +346,22 @@ impl Comparison {
     }
 }
 
+/// The tests in `effects.txt`, by `Object.Field`.
+fn effects() -> BTreeMap<String, String> {
+    let mut found = BTreeMap::new();
+    for line in lines(&data("effects.txt")) {
+        let (test, objects) = line.split_once(": ").expect("a line starts with a test");
+        let source = letters(&source_of(test).unwrap_or_else(|| panic!("effects.txt: there is no test {test}")));
+        for (object, fields) in objects.split(' ').map(|one| one.split_once('.').expect("an object has fields")) {
+            for field in fields.split(',') {
+                assert!(source.contains(&letters(field)), "effects.txt: the file of {test} does not mention {field}");
+                found.insert(format!("{object}.{field}"), test.to_owned());
+            }
+        }
+    }
+    found
+}
+
 fn listed(names: &BTreeSet<String>) -> String {
     names.iter().map(|name| format!("`{name}`")).collect::<Vec<_>>().join(", ")
 }
@@ -350,6 +373,7 @@ fn every_documented_field_is_honoured_or_has_a_reason() {
         http,
         samples: Samples::read(),
         answers: Answers::read(),
+        effects: effects(),
         description: http.get("/v1/openapi.json").ok().json(),
         number: 0,
         without: BTreeMap::new(),
@@ -368,18 +392,25 @@ fn every_documented_field_is_honoured_or_has_a_reason() {
     let mut page = Section::new(
         "fields",
         "Request fields",
-        &["Operation", "Object in its body", "Honoured", "Refused", "Without effect"],
+        &["Operation", "Object in its body", "Honoured", "Stored", "Refused", "Without effect"],
     )
-    .about("`[]` stands for each element of a list, `.*` for each value of a map.");
+    .about(
+        "`[]` stands for each element of a list, `.*` for each value of a map. A stored field is returned by reads, \
+         but no test shows an effect on calls.",
+    );
     for ((operation, place), row) in &all.rows {
         page.row([
             operation.clone(),
             place.clone(),
             listed(&row.honoured),
+            listed(&row.stored),
             listed(&row.refused),
             listed(&row.harmless),
         ]);
     }
+    page.hold();
+    let mut page = Section::new("fields", "Request fields, tests of their effect", &["Field", "Test"]);
+    all.effects.into_iter().for_each(|(field, test)| page.row([field, format!("`{test}`")]));
     page.hold();
     let mut page = Section::new("fields", "Request fields, reasons", &["Field", "Result", "Reason"]);
     all.reasons.into_iter().for_each(|(field, (result, why))| page.row([field, result.to_owned(), why]));
