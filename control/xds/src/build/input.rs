@@ -85,7 +85,16 @@ impl<'a> Input<'a> {
     }
 
     pub(super) fn cluster_name(&self, target: &str) -> String {
-        format!("{}/{target}", self.service)
+        let name = format!("{}/{target}", self.service);
+        if self.client != ClientKind::GrpcCore {
+            return name;
+        }
+        // This library puts names into JSON without escaping them, and ignores the update or crashes if that is invalid.
+        let escaped = |letter: char| match letter {
+            '"' | '\\' | '\0'..='\x1f' => format!("%{:02X}", u32::from(letter)),
+            _ => letter.to_string(),
+        };
+        name.chars().map(escaped).collect()
     }
 
     /// Whether requests and responses are HTTP, so that routes apply.
