@@ -265,12 +265,15 @@ fn envoy_hashes_by_each_source() {
 fn envoy_limits_and_ejects() {
     let stage = Stage::start();
     // With the defaults, one instance would stay, and the other would be ejected later and for 30 s.
-    let check = json!({"MaxFailures": 1, "MaxEjectionPercent": 100, "BaseEjectionTime": "500ms", "Interval": "100ms"});
+    let check = json!({"MaxFailures": 1, "MaxEjectionPercent": 100, "BaseEjectionTime": "1s", "Interval": "100ms"});
     stage.upstream_defaults(&json!({"PassiveHealthCheck": check, "Limits": {"MaxConcurrentRequests": 0}}));
+    stage.route(&json!({"Service": "other"}));
+    stage.until_called("cd");
+    // Successes in between keep the default of five failures in a row from being reached.
     wait::until_true("both instances to be ejected", LIMIT, || {
-        ["/", "/", "/500", "/500", "/"].map(|path| stage.upstream.get(path).status) == [200, 200, 500, 500, 503]
+        ["/500", "/500", "/", "/"].iter().any(|path| stage.upstream.get(path).text() == "no healthy upstream")
     });
-    wait::until_true("them to return", Duration::from_secs(25), || stage.called("/", &[]) == "ab");
+    wait::until_true("them to return", Duration::from_secs(25), || stage.called("/", &[]) == "cd");
 
     // In HTTP/1.1, each request needs a connection.
     stage.write("proxy-defaults", json!({"Name": "global", "Config": {"protocol": "http"}}));
