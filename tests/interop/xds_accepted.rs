@@ -95,7 +95,7 @@ fn clients_accept(cases: usize) {
             instance.register(http, service, &json!({"Weights": {"Passing": weight, "Warning": 1}}));
             instance
         });
-    let (proxy, upstream) = envoy_for_greeter(&program, http);
+    let (_proxy, upstream) = envoy_for_greeter(&program, http);
     let _ = http.delete("/v1/config/service-defaults/greeter").ok();
     let mut calls = Calls::start(&mut script(&python, "calls", http), http);
     for case in 0..cases {
@@ -122,10 +122,9 @@ fn clients_accept(cases: usize) {
         });
         assert!(
             arrived.is_some() && !is_rejected(),
-            "case {case}: {seen:?}\n{}\n{}\n{}",
+            "case {case}: {seen:?}\n{}\n{}",
             json!(written),
-            node.process.stderr(),
-            proxy.stderr()
+            http.get("/v1/xds/rejections").text()
         );
     }
 }

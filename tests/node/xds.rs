@@ -80,6 +80,15 @@ fn a_route_that_envoy_would_reject_is_refused_by_name() {
     }
 }
 
+#[test]
+fn a_cycle_through_another_datacenter_is_refused() {
+    let node = node(free_port());
+    let redirect = |name: &str, to: Value| json!({"Kind": "service-resolver", "Name": name, "Redirect": to});
+    node.http.put_json("/v1/config", &redirect("a", json!({"Service": "b", "Datacenter": "dc2"})));
+    let reply = node.http.put("/v1/config", redirect("b", json!({"Service": "a"})).to_string());
+    assert!(reply.text().contains("redirected in a circle"), "{}", reply.text());
+}
+
 /// A client that introduces itself as Envoy, and rejects what the test tells it to.
 struct Proxy {
     requests: h2::SendStream<Bytes>,

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use callboard_cluster::acl::{Access, Denial};
+use callboard_node::catalog::chain_change::ChainChange;
 use callboard_node::catalog::client_rules::check_entry;
 use callboard_proto::Index;
 use callboard_proto::acl::{Level, Resource};
@@ -67,9 +68,15 @@ async fn put(call: &mut Call<'_>) -> Result<Response, Failure> {
     check_entry(&entry).map_err(Failure::Refused)?;
     callboard::rate_limit::validate(&entry).map_err(Failure::Refused)?;
     check_external(&call.api.cluster.registry(), &entry).map_err(|error| Failure::Refused(error.to_string()))?;
+    check_chains(call, entry.kind(), entry.name(), Some(&entry))?;
     let body = String::from_utf8_lossy(&encode(&entry, false)).as_ref().into();
     let outcome = call.api.cluster.propose(Command::ConfigSet { body, cas }).await?;
     Ok(json(&(outcome == Outcome::ConditionMet(true)), call.pretty()))
+}
+
+fn check_chains(call: &Call<'_>, kind: EntryKind, name: &str, entry: Option<&ConfigEntry>) -> Result<(), Failure> {
+    let registry = &call.api.cluster.registry();
+    ChainChange { registry, kind, name, entry }.check(&call.api.identity.datacenter).map_err(Failure::Refused)
 }
 
 /// Checks an entry with its counterpart: the defaults and the resolver of an external service.
@@ -126,6 +133,7 @@ async fn delete(call: &Call<'_>) -> Result<Response, Failure> {
     let (resource, guard) = guard(kind, name);
     call.permit(resource, guard, Level::Write)?;
     let cas = call.params.get("cas").map(|text| index("cas", text)).transpose()?;
+    check_chains(call, kind, name, None)?;
     let outcome = call.api.cluster.propose(Command::ConfigDelete { kind, name: name.into(), cas }).await?;
     Ok(match cas {
         None => json(&serde_json::Map::new(), call.pretty()),

@@ -1,5 +1,6 @@
 //! Views of the registry that several interfaces share. All are pure functions.
 
+pub mod chain_change;
 pub mod client_rules;
 pub mod explain;
 pub mod gateway;
