@@ -159,7 +159,10 @@ impl Follower {
                 loop {
                     match query.next().await {
                         Update::Changed(value) => this.record(part, accept(value)),
-                        Update::Unchanged => {}
+                        Update::Unchanged => this.progress.send_modify(|all| {
+                            let progress = &mut all[part as usize];
+                            progress.error.take_if(|_| progress.is_current);
+                        }),
                         Update::Failed(error) if part == Part::Entry && is_unknown_kind(&error) => {
                             // An older server of a cluster must not lift the restrictions that are known.
                             if this.settings.entry().is_null() {
@@ -178,8 +181,12 @@ impl Follower {
     }
 
     fn record(&self, part: Part, result: Result<(), Error>) {
-        if let Err(error) = &result {
-            warn!(part = part.name(), error = chain(error), "could not renew the mesh identity; retrying");
+        // A failure that repeats is logged once.
+        let before = self.progress.borrow()[part as usize].error.as_ref().map(|error| chain(error));
+        if let Some(error) = result.as_ref().err().map(|error| chain(error))
+            && before.as_ref() != Some(&error)
+        {
+            warn!(part = part.name(), error, "could not renew the mesh identity; retrying");
         }
         self.progress.send_modify(|all| {
             all[part as usize].is_current |= result.is_ok();
