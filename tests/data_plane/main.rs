@@ -9,6 +9,7 @@
 //! | `certificate_files` | TLS files that are replaced |
 //! | `upstreams` | the sidecar's upstreams: selection, rules, long connections, reloads |
 //! | `matrix` | each way to call with each feature |
+//! | `mesh_calls` | how SDK, sidecar, Envoy, Traefik and Consul's proxy find and call each other in the mesh |
 //! | `failover` | both with three servers whose leader is killed |
 //! | `cold_start` | clients that start while the registry is unreachable |
 //! | `presence`, `chaos` | killed processes; faults in sequence under constant load |
@@ -22,6 +23,7 @@ mod examples;
 mod failover;
 mod local_application;
 mod matrix;
+mod mesh_calls;
 mod presence;
 mod rate_limits;
 mod replacement;

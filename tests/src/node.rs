@@ -62,6 +62,13 @@ impl Node {
         Self::start(None, flags.iter().map(ToString::to_string).collect())
     }
 
+    /// Starts a client agent named `n1` beside a server of its own. Both get the flags, except those of ports.
+    #[must_use]
+    pub fn client_agent(flags: &[&str]) -> Self {
+        let flags: Vec<_> = flags.iter().map(ToString::to_string).collect();
+        Self::agent_of(Server::start(None, &flags), None, flags)
+    }
+
     /// Starts a node named `n1` with a data directory.
     #[must_use]
     pub fn durable(data_dir: &Path) -> Self {

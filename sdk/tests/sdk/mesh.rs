@@ -1,4 +1,4 @@
-//! TLS with a service whose certificate has expired: each side refuses it, and says why, until it is renewed.
+//! Certificates that have expired or lost their root: each side refuses them, also from the cache, and says why.
 #![cfg(feature = "tls")]
 
 use std::collections::HashMap;
@@ -51,6 +51,18 @@ async fn registry(answers: watch::Receiver<Answers>) -> SocketAddr {
     address
 }
 
+/// Returns a new CA, and the response with its root.
+fn authority() -> (CertifiedIssuer<'static, KeyPair>, (String, Value)) {
+    let mut params = CertificateParams::default();
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    let authority = CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap();
+    let root = json!({"ID": "1", "Name": "root", "SerialNumber": 1, "SigningKeyID": "", "ExternalTrustDomain": "",
+        "NotBefore": "", "NotAfter": "", "RootCert": authority.pem(), "IntermediateCerts": null, "Active": true,
+        "PrivateKeyType": "ec", "PrivateKeyBits": 256, "CreateIndex": 1, "ModifyIndex": 1});
+    let roots = json!({"ActiveRootID": "1", "TrustDomain": DOMAIN, "Roots": [root]});
+    (authority, ("/v1/agent/connect/ca/roots".to_owned(), roots))
+}
+
 /// Returns a certificate that is valid up to the first day of a year.
 fn leaf(authority: &CertifiedIssuer<'_, KeyPair>, service: &str, year: i32) -> (String, Value) {
     let uri = format!("spiffe://{DOMAIN}/ns/default/dc/dc1/svc/{service}");
@@ -82,15 +94,9 @@ async fn call(caller: &Tls, server: &Mesh, service: &str) -> (Error, Result<(), 
 
 #[tokio::test]
 async fn an_expired_certificate_is_refused_with_the_reason_until_it_is_renewed() {
-    let mut params = CertificateParams::default();
-    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    let authority = CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap();
-    let root = json!({"ID": "1", "Name": "root", "SerialNumber": 1, "SigningKeyID": "", "ExternalTrustDomain": "",
-        "NotBefore": "", "NotAfter": "", "RootCert": authority.pem(), "IntermediateCerts": null, "Active": true,
-        "PrivateKeyType": "ec", "PrivateKeyBits": 256, "CreateIndex": 1, "ModifyIndex": 1});
-    let roots = json!({"ActiveRootID": "1", "TrustDomain": DOMAIN, "Roots": [root]});
+    let (authority, roots) = authority();
     let leaves = [leaf(&authority, "web", 4000), leaf(&authority, "old", 2001)];
-    let answers = leaves.into_iter().chain([("/v1/agent/connect/ca/roots".to_owned(), roots)]);
+    let answers = leaves.into_iter().chain([roots]);
     let answers = watch::Sender::new((1, answers.collect()));
     let registry = registry(answers.subscribe()).await;
 
@@ -114,4 +120,56 @@ async fn an_expired_certificate_is_refused_with_the_reason_until_it_is_renewed()
         }
     };
     tokio::time::timeout(Duration::from_secs(30), renewed).await.unwrap();
+}
+
+#[tokio::test]
+async fn no_session_outlives_its_root() {
+    let (first, roots) = authority();
+    let answers = watch::Sender::new((1, [leaf(&first, "web", 4000), roots].into()));
+    let client = Client::builder().server(registry(answers.subscribe()).await.to_string()).build().unwrap();
+    let web = client.mesh("web").await.unwrap();
+    let tls = web.calls_to("web").unwrap();
+    call(&tls, &web, "web").await.1.unwrap();
+    answers.send_modify(|(index, answers)| {
+        let (path, mut roots) = authority().1;
+        roots["Roots"][0]["Name"] = "second".into();
+        *index += 1;
+        answers.insert(path, roots);
+    });
+    let replaced = async {
+        while web.certificates()[1].name != "second" {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(30), replaced).await.unwrap();
+    call(&tls, &web, "web").await.1.unwrap_err();
+}
+
+#[tokio::test]
+async fn a_start_from_the_cache_needs_a_valid_certificate_in_a_private_file() {
+    use std::os::unix::fs::PermissionsExt;
+    let (authority, roots) = authority();
+    let answers = watch::Sender::new((1, [leaf(&authority, "web", 4000), leaf(&authority, "old", 2001), roots].into()));
+    let folder = tempfile::tempdir().unwrap();
+    let cache = folder.path().join("cache");
+    let builder = |address: SocketAddr| Client::builder().server(address.to_string()).cache_dir(&cache);
+    let client = builder(registry(answers.subscribe()).await).build().unwrap();
+    let (web, _old) = (client.mesh("web").await.unwrap(), client.mesh("old").await.unwrap());
+    client.shutdown().await;
+    assert_eq!(cache.metadata().unwrap().permissions().mode() & 0o777, 0o700);
+
+    let away = builder(([127, 0, 0, 1], callboard_tests::port::free_port()).into());
+    let cached = away.clone().build().unwrap().mesh("web").await.unwrap();
+    call(&cached.calls_to("web").unwrap(), &web, "web").await.1.unwrap();
+
+    for file in cache.read_dir().unwrap().flatten().filter(|file| file.file_name().to_string_lossy().contains("web")) {
+        std::fs::set_permissions(file.path(), PermissionsExt::from_mode(0o620)).unwrap();
+    }
+    // The paused clock skips the wait for the registry, but not the reading of files.
+    tokio::time::pause();
+    let client = away.build().unwrap();
+    for (service, reason) in [("old", "certificate expired"), ("web", "must be private"), ("new", "does not exist")] {
+        let error = format!("{:?}", client.mesh(service).await.unwrap_err());
+        assert!(error.contains(reason), "{error}");
+    }
 }

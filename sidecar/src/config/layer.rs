@@ -35,7 +35,7 @@ pub(crate) struct Layer {
     pub(crate) token_file: Option<PathBuf>,
     /// Datacenter to query. Default: the control node's datacenter.
     pub(crate) datacenter: Option<String>,
-    /// Directory for the last known catalog, used when no control node is available at the start.
+    /// Directory for the last known catalog and the mesh identity with its key, for a start without a control node.
     pub(crate) cache_dir: Option<PathBuf>,
     /// The local application to register.
     #[serde(default)]

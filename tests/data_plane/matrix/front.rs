@@ -184,6 +184,7 @@ async fn sdk(front: Front, registry: SocketAddr, options: Options<'_>) -> Result
             channel.oneshot(request.map(tonic::body::Body::new))
         }),
         Front::Tower => {
+            let balancer = if options.tls { client.mesh_balancer(&service, balancing)? } else { balancer };
             // The application's own connection, which has no timeout to speak of.
             let connect = ConnectSettings { timeout: LIMIT * 2, ..connect };
             let maker = service_fn(move |endpoint: Arc<Endpoint>| {

@@ -224,6 +224,26 @@ fn tls() {
         let server = callboard::Client::builder().server(format!("http://{}", cell.node.address)).build()?;
         cell.register("", "tls", instance::healthy("tls", Some(server.mesh(&cell.front.service()).await?)).await);
         assert_eq!(cell.caller(Options { tls: true, ..Options::default() }).await?.reached("POST", "/").await, "tls");
+
+        // A failover to a subset of a service whose instances are behind proxies.
+        let other = cell.front.service() + "-new";
+        let (plain, dialed) = instance::broken().await;
+        for name in ["primary", "replica"] {
+            let port = instance::healthy(name, Some(server.mesh(&other).await?)).await;
+            let proxy = json!({"Port": port, "Check": {"TTL": "10m", "Status": "passing"}});
+            let instance = json!({"ID": format!("{other}-{name}"), "Name": other, "Port": plain, "Tags": [name],
+                "Connect": {"SidecarService": proxy}});
+            cell.node.put_json("/v1/agent/service/register", &instance);
+        }
+        let subsets = json!({"primary": {"Filter": "primary in Service.Tags"}});
+        cell.write("-new", "resolver", json!({"DefaultSubset": "primary", "Subsets": subsets}));
+        cell.write("", "resolver", json!({"Failover": {"*": {"Service": other}}}));
+        let _ = cell.node.put(&format!("/v1/agent/service/deregister/{}-tls", cell.front.service()), "").ok();
+        // The connections that the application makes for tower expect the certificate of the first service.
+        if cell.front != Front::Tower {
+            let caller = cell.caller(Options { tls: true, ..Options::default() }).await?;
+            assert_eq!((&*caller.reached("POST", "/").await, dialed.load(SeqCst)), ("primary", 0));
+        }
         Ok(())
     });
 }

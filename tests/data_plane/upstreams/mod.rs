@@ -5,4 +5,4 @@ mod redis;
 mod reload;
 mod rules;
 mod selection;
-mod stage;
+pub(crate) mod stage;

@@ -14,48 +14,52 @@ use callboard_tests::{binaries, wait};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-pub(super) const LIMIT: Duration = Duration::from_secs(30);
+pub(crate) const LIMIT: Duration = Duration::from_secs(30);
 
-pub(super) struct Sidecar {
-    pub(super) process: Process,
+pub(crate) struct Sidecar {
+    pub(crate) process: Process,
     printed: Value,
     directory: TempDir,
 }
 
 impl Sidecar {
-    pub(super) fn start(node: &Node, settings: &str) -> Self {
+    pub(crate) fn start(node: &Node, settings: &str) -> Self {
         Self::with(node, settings, |command| command)
     }
 
-    pub(super) fn with(node: &Node, settings: &str, adjust: impl FnOnce(&mut Command) -> &mut Command) -> Self {
+    pub(crate) fn with(node: &Node, settings: &str, adjust: impl FnOnce(&mut Command) -> &mut Command) -> Self {
+        Self::at(node.http.address, settings, adjust)
+    }
+
+    pub(crate) fn at(control: SocketAddr, settings: &str, adjust: impl FnOnce(&mut Command) -> &mut Command) -> Self {
         let directory = tempfile::tempdir().expect("creating a directory succeeds");
         let file = directory.path().join("sidecar.toml");
         std::fs::write(&file, settings).expect("writing the settings succeeds");
         let mut command = Command::new(binaries::sidecar());
-        command.args(["--control", &format!("http://{}", node.http.address), "--settle", "0s", "--config"]).arg(file);
+        command.args(["--control", &format!("http://{control}"), "--settle", "0s", "--config"]).arg(file);
         let process = Process::start(adjust(&mut command));
         let printed = serde_json::from_str(&process.line(LIMIT)).expect("the first line is JSON");
         Self { process, printed, directory }
     }
 
     /// Returns the address of an upstream, of `admin` or of `outbound`.
-    pub(super) fn port(&self, name: &str) -> SocketAddr {
+    pub(crate) fn port(&self, name: &str) -> SocketAddr {
         let address = self.printed["upstreams"][name].as_str().or(self.printed[name].as_str());
         address.and_then(|text| text.parse().ok()).unwrap_or_else(|| panic!("no port {name}: {}", self.printed))
     }
 
-    pub(super) fn admin(&self) -> Http {
+    pub(crate) fn admin(&self) -> Http {
         Http::new(self.port("admin"))
     }
 
     /// Waits until `/ready` reports success.
-    pub(super) fn ready(self) -> Self {
+    pub(crate) fn ready(self) -> Self {
         wait::until_true("the sidecar to be ready", LIMIT, || self.admin().get("/ready").status == 200);
         self
     }
 
     /// Replaces the settings file, and waits for a further log line with a text.
-    pub(super) fn reload(&self, settings: &str, logged: &str) {
+    pub(crate) fn reload(&self, settings: &str, logged: &str) {
         let count = || self.process.stderr().matches(logged).count();
         let (before, new) = (count(), self.directory.path().join("new"));
         std::fs::write(&new, settings).expect("writing the settings succeeds");
@@ -64,14 +68,14 @@ impl Sidecar {
     }
 
     /// Waits for a log line that contains all the texts.
-    pub(super) fn logs(&self, texts: &[&str]) {
+    pub(crate) fn logs(&self, texts: &[&str]) {
         let has_all = |line: &str| texts.iter().all(|text| line.contains(text));
         wait::until_true(&texts.join(" "), LIMIT, || self.process.stderr().lines().any(has_all));
     }
 }
 
 /// Starts and registers an instance, and returns its port.
-pub(super) fn instance(node: &Node, service: &str, id: &'static str, tags: &[&str]) -> u16 {
+pub(crate) fn instance(node: &Node, service: &str, id: &'static str, tags: &[&str]) -> u16 {
     let listener = TcpListener::bind("127.0.0.1:0").expect("binding succeeds");
     let port = listener.local_addr().expect("a listener has an address").port();
     thread::spawn(move || {
@@ -108,48 +112,48 @@ fn serve(mut stream: &TcpStream, id: &str) -> io::Result<()> {
     Ok(())
 }
 
-pub(super) fn register(node: &Node, service: &str, id: &str, port: u16, tags: &[&str]) {
+pub(crate) fn register(node: &Node, service: &str, id: &str, port: u16, tags: &[&str]) {
     let instance = json!({"ID": id, "Name": service, "Address": "127.0.0.1", "Port": port, "Tags": tags});
     write(node, "PUT", "/v1/agent/service/register", &instance);
 }
 
 /// Sends a request with the management token, which a node without access control ignores.
-pub(super) fn write(node: &Node, method: &str, path: &str, body: &Value) {
+pub(crate) fn write(node: &Node, method: &str, path: &str, body: &Value) {
     let token = Some(callboard_tests::node::MANAGEMENT);
     let _ = node.http.request_as(token, method, path, body.to_string().as_bytes()).expect("the node responds").ok();
 }
 
 /// Stores a `service-resolver` with these fields.
-pub(super) fn resolver(node: &Node, service: &str, mut fields: Value) {
+pub(crate) fn resolver(node: &Node, service: &str, mut fields: Value) {
     (fields["Kind"], fields["Name"]) = ("service-resolver".into(), service.into());
     write(node, "PUT", "/v1/config", &fields);
 }
 
 /// Sends the calls of a service to its instances with a tag.
-pub(super) fn resolve_to_tag(node: &Node, service: &str, tag: &str) {
+pub(crate) fn resolve_to_tag(node: &Node, service: &str, tag: &str) {
     let subsets = json!({tag: {"Filter": format!("\"{tag}\" in Service.Tags")}});
     resolver(node, service, json!({"DefaultSubset": tag, "Subsets": subsets}));
 }
 
 /// A connection with a protocol of lines.
-pub(super) struct Lines(pub(super) BufReader<TcpStream>);
+pub(crate) struct Lines(pub(crate) BufReader<TcpStream>);
 
 impl Lines {
-    pub(super) fn open(address: SocketAddr) -> io::Result<Self> {
+    pub(crate) fn open(address: SocketAddr) -> io::Result<Self> {
         let stream = TcpStream::connect(address)?;
         stream.set_read_timeout(Some(LIMIT))?;
         Ok(Self(BufReader::new(stream)))
     }
 
     /// Opens a tunnel with a request head.
-    pub(super) fn tunnel(address: SocketAddr, head: &str) -> io::Result<Self> {
+    pub(crate) fn tunnel(address: SocketAddr, head: &str) -> io::Result<Self> {
         let mut lines = Self::open(address)?;
         lines.ask(&format!("{head}\r\nHost: any\r\n"))?;
         while !lines.line()?.is_empty() {}
         Ok(lines)
     }
 
-    pub(super) fn ask(&mut self, line: &str) -> io::Result<String> {
+    pub(crate) fn ask(&mut self, line: &str) -> io::Result<String> {
         self.0.get_mut().write_all(format!("{line}\r\n").as_bytes())?;
         self.line()
     }
@@ -159,23 +163,23 @@ impl Lines {
     }
 
     /// Waits for the end of the connection. Returns whether it came in time.
-    pub(super) fn ends(&mut self) -> bool {
+    pub(crate) fn ends(&mut self) -> bool {
         self.line().is_err_and(|error| error.kind() != io::ErrorKind::WouldBlock)
     }
 }
 
 /// Returns the distinct results of twelve calls, with spaces between them.
-pub(super) fn distinct(call: impl Fn() -> io::Result<String>) -> String {
+pub(crate) fn distinct(call: impl Fn() -> io::Result<String>) -> String {
     let results: BTreeSet<_> = (0..12).map(|_| call().unwrap_or_else(|error| error.to_string())).collect();
     Vec::from_iter(results).join(" ")
 }
 
 /// Returns the instances that TCP connections to a port reach.
-pub(super) fn by_tcp(port: SocketAddr) -> String {
+pub(crate) fn by_tcp(port: SocketAddr) -> String {
     distinct(|| Lines::open(port)?.ask("?"))
 }
 
 /// Returns the instances that HTTP requests to a port reach.
-pub(super) fn by_http(port: SocketAddr, target: &str) -> String {
+pub(crate) fn by_http(port: SocketAddr, target: &str) -> String {
     distinct(|| Ok(Http::new(port).request("GET", target, b"")?.text()))
 }
