@@ -6,6 +6,7 @@
 //!   [`session`], [`text`];
 //! - [`prepared`]: prepared queries;
 //! - [`config_entry`]: the rules by which clients reach services; [`intention`]: which intention applies to a call;
+//! - [`enforce`]: intentions as conditions on requests, for every enforcer;
 //! - [`coordinate`]: network coordinates and distances of nodes;
 //! - [`acl`]: access control: resources, rules, and how they are evaluated;
 //! - [`api`]: Consul's HTTP API: query parameters, headers and bodies, exactly as clients know them;
@@ -27,6 +28,7 @@ pub mod definition;
 #[cfg(feature = "server")]
 pub mod dns;
 pub mod duration;
+pub mod enforce;
 mod escape;
 pub mod filter;
 #[cfg(feature = "server")]

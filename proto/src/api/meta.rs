@@ -17,6 +17,8 @@ pub const EFFECTIVE_CONSISTENCY: &str = "x-consul-effective-consistency";
 pub const QUERY_BACKEND: &str = "x-consul-query-backend";
 /// The default policy of access control.
 pub const DEFAULT_ACL_POLICY: &str = "x-consul-default-acl-policy";
+/// The action for calls that no intention matches, which may differ from the default of access control.
+pub const DEFAULT_INTENTION_POLICY: &str = "x-callboard-default-intention-policy";
 /// Whether rows were removed for lack of permission.
 pub const FILTERED_BY_ACLS: &str = "x-consul-results-filtered-by-acls";
 /// The hash of an agent's service, for waiting on a change.
