@@ -228,7 +228,11 @@ fn bootstrap(
         },
         "node": {"id": id, "cluster": service, "metadata": metadata},
         "layered_runtime": {"layers": [
-            {"name": "base", "static_layer": {"re2.max_program_size.error_level": REGEX_PROGRAM_MAX}},
+            {"name": "base", "static_layer": {
+                "re2.max_program_size.error_level": REGEX_PROGRAM_MAX,
+                // Otherwise one allowed value of a repeated header admits all its other values.
+                "envoy.reloadable_features.rbac_match_headers_individually": false,
+            }},
         ]},
         "static_resources": {"clusters": [cluster, own]},
         "dynamic_resources": {

@@ -6,8 +6,9 @@
 use callboard_proto::Index;
 use callboard_proto::api::discovery_chain::Chain;
 use callboard_proto::config_entry::compile::{Asked, compile};
-use callboard_proto::config_entry::{ConfigEntry, EntryKind, InvalidEntry};
-use callboard_proto::intention::{ANY, Intention};
+use callboard_proto::config_entry::{Action, ConfigEntry, EntryKind, InvalidEntry};
+use callboard_proto::enforce::requires_jwt;
+use callboard_proto::intention::{ANY, Intention, Verdict, decide};
 use callboard_proto::text::Text;
 
 use crate::command::{Outcome, Refusal};
@@ -100,6 +101,27 @@ impl Registry {
             _ => None,
         };
         Intention::all(of(ANY).filter(|_| service != ANY).into_iter().chain(of(service)))
+    }
+
+    /// The JSON web tokens that the entry of an intention requires of all its callers.
+    #[must_use]
+    pub fn required_jwt(&self, intention: &Intention<'_>) -> Option<&serde_json::Value> {
+        match &*self.config(EntryKind::ServiceIntentions, intention.destination)?.entry {
+            ConfigEntry::Intentions(entry) => entry.jwt.as_ref().filter(|field| requires_jwt(field)),
+            _ => None,
+        }
+    }
+
+    /// Returns whether a service may connect to another, and the reason.
+    #[must_use]
+    pub fn authorize(&self, source: &str, destination: &str, default: Action) -> (bool, String) {
+        let verdict = decide(self.intentions_to(destination), source, destination, default);
+        match &verdict {
+            Verdict::Matched(intention, _) if self.required_jwt(intention).is_some() => {
+                (false, format!("{}, which requires a JWT", verdict.reason()))
+            }
+            _ => (verdict.is_allowed(), verdict.reason()),
+        }
     }
 
     /// The entries of a kind, by name.

@@ -10,7 +10,7 @@ use callboard_proto::acl::{Level, Resource as AclResource};
 use callboard_proto::api::decode::Unknown;
 use callboard_proto::api::proxy::ProxyRequest;
 use callboard_proto::config_entry::{EntryKind, UpstreamConfig};
-use callboard_proto::intention::sorted;
+use callboard_proto::enforce::decisions;
 use callboard_proto::{Instance, Node, NodeName};
 use callboard_registry::{Registry, Topic};
 use serde_json::{Value, json};
@@ -197,7 +197,7 @@ fn add_inbound(
         settings,
         public,
         local,
-        intentions: &sorted(registry.intentions_to(service)),
+        intentions: &decisions(registry.intentions_to(service), |intention| registry.required_jwt(intention).is_some()),
         default: xds.authority.default_action(),
         id,
     };

@@ -4,10 +4,13 @@
 //! them, so xDS leaves these parts out.
 
 use callboard_proto::ServiceName;
+use callboard_proto::api::decode::Unknown;
 use callboard_proto::api::discovery_chain::Chain;
 use callboard_proto::config_entry::{
-    ConfigEntry, HashPolicy, HeaderModifiers, HttpMatch, HttpPermission, Route, SourceIntention, Split, check_pattern,
+    ConfigEntry, EntryKind, HashPolicy, HeaderModifiers, HttpMatch, HttpPermission, Route, SourceIntention, Split,
+    check_pattern,
 };
+use callboard_proto::enforce::{self, IncomingHttp};
 use http::{HeaderName, Method};
 
 use super::header_value;
@@ -43,6 +46,9 @@ pub fn check_entry(entry: &ConfigEntry) -> Checked {
         }
         ConfigEntry::Defaults(defaults) => at("ExternalSNI", server_name(&defaults.external_sni)),
         ConfigEntry::Intentions(intentions) => each("Sources", &intentions.sources, check_source),
+        ConfigEntry::Opaque(entry) if entry.kind == EntryKind::Mesh => {
+            IncomingHttp::read(entry.fields.get("HTTP"), Unknown::Refuse).map(drop)
+        }
         ConfigEntry::Opaque(_) => Ok(()),
     }
 }
@@ -61,7 +67,8 @@ pub fn check_source(source: &SourceIntention) -> Checked {
 /// Names the first field that one of them would reject.
 pub fn check_permission(http: &HttpPermission) -> Checked {
     pattern("PathRegex", &http.path_regex)?;
-    each("Header", &http.header, |header| header_condition(&header.name, &header.regex))
+    each("Header", &http.header, |header| header_condition(&header.name, &header.regex))?;
+    enforce::check_permission(http)
 }
 
 /// Removes from a chain what clients would reject, and describes each removed part.

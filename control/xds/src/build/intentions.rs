@@ -6,38 +6,32 @@
 
 use std::collections::BTreeMap;
 
-use callboard_proto::config_entry::{Action, HeaderMatch, HeaderPermission, HttpPermission, Permission};
-use callboard_proto::intention::{ANY, Intention};
+use callboard_proto::config_entry::Action;
+use callboard_proto::enforce::{Comparison, Condition, Decision, Part};
+use callboard_proto::intention::ANY;
 
-use super::routes::header;
 use crate::message::{
     Authenticated, HeaderMatcher, PathMatcher, PermissionSet, PrincipalSet, RbacPermission, RbacPolicy, RbacPrincipal,
     RbacRules, StringMatcher,
 };
 
-/// The rules from the intentions of one destination, sorted by precedence. `id` returns the SPIFFE id of a service.
-pub(super) fn rules(intentions: &[Intention<'_>], default: Action, id: &dyn Fn(&str) -> String) -> RbacRules {
+/// The rules for the callers of one destination. `id` returns the SPIFFE id of a service.
+pub(super) fn rules(callers: &[(&str, Decision)], default: Action, id: &dyn Fn(&str) -> String) -> RbacRules {
     let action = if default == Action::Deny { RbacRules::ALLOW } else { RbacRules::DENY };
+    let names: Vec<&str> = callers.iter().map(|(name, _)| *name).collect();
     let mut policies = BTreeMap::new();
-    let mut decided: Vec<&str> = Vec::new();
-    for (place, intention) in intentions.iter().enumerate() {
-        let source = intention.source.name.as_str();
-        if decided.iter().any(|earlier| earlier.eq_ignore_ascii_case(source)) {
-            continue;
-        }
-        let permissions = match intention.source.action {
-            Some(action) if action == default => Vec::new(),
-            Some(_) => vec![RbacPermission { any: Some(true), ..RbacPermission::default() }],
-            None => by_request(&intention.source.permissions, default),
+    for (place, (name, decision)) in callers.iter().enumerate() {
+        let differing = match decision {
+            Decision::Every(action) => (*action != default).then(|| Condition::All(Vec::new())),
+            Decision::ByRequest(permissions) => by_request(permissions, default),
         };
-        if !permissions.is_empty() {
-            let principals = vec![caller(source, &decided, id)];
-            policies.insert(format!("intention-{place:04}"), RbacPolicy { permissions, principals });
+        if let Some(condition) = differing {
+            let policy = RbacPolicy {
+                permissions: vec![translate(&condition)],
+                principals: vec![caller(name, &names[..place], id)],
+            };
+            policies.insert(format!("intention-{place:04}"), policy);
         }
-        if source == ANY {
-            break;
-        }
-        decided.push(source);
     }
     RbacRules { action, policies }
 }
@@ -57,64 +51,53 @@ fn caller(source: &str, decided: &[&str], id: &dyn Fn(&str) -> String) -> RbacPr
     RbacPrincipal { and_ids: Some(PrincipalSet { ids }), ..RbacPrincipal::default() }
 }
 
-/// The requests for which permissions differ from the default. The first match applies.
-fn by_request(permissions: &[Permission], default: Action) -> Vec<RbacPermission> {
-    let mut earlier: Vec<RbacPermission> = Vec::new();
-    let mut found = Vec::new();
-    for permission in permissions {
-        let condition = permission.http.as_ref().map_or_else(every_request, condition);
-        if permission.action != default {
-            let not = earlier
-                .iter()
-                .map(|one| RbacPermission { not_rule: Some(Box::new(one.clone())), ..RbacPermission::default() });
-            found.push(all(std::iter::once(condition.clone()).chain(not).collect()));
+/// The requests whose first matching permission differs from the default. Halving the list keeps the result small and
+/// shallow.
+fn by_request(permissions: &[(Action, Condition)], default: Action) -> Option<Condition> {
+    if permissions.len() < 2 {
+        return permissions.first().filter(|(action, _)| *action != default).map(|(_, condition)| condition.clone());
+    }
+    let (earlier, later) = permissions.split_at(permissions.len() / 2);
+    let later = by_request(later, default).map(|later| {
+        let same = earlier.iter().filter(|(action, _)| *action == default);
+        Condition::All(same.map(|(_, condition)| Condition::Not(Box::new(condition.clone()))).chain([later]).collect())
+    });
+    by_request(earlier, default).into_iter().chain(later).reduce(|earlier, later| Condition::Any(vec![earlier, later]))
+}
+
+fn translate(condition: &Condition) -> RbacPermission {
+    let set = |conditions: &[Condition]| Some(PermissionSet { rules: conditions.iter().map(translate).collect() });
+    let header = |name: &str| HeaderMatcher { name: name.to_owned(), ..HeaderMatcher::default() };
+    let mut rule = RbacPermission::default();
+    match condition {
+        Condition::All(all) if all.is_empty() => rule.any = Some(true),
+        Condition::All(all) => rule.and_rules = set(all),
+        Condition::Any(any) => rule.or_rules = set(any),
+        Condition::Not(one) => rule.not_rule = Some(Box::new(translate(one))),
+        Condition::Present(name) => rule.header = Some(HeaderMatcher { present_match: Some(true), ..header(name) }),
+        Condition::Text { part, comparison, text, ignore_case } => {
+            let mut matcher = StringMatcher { ignore_case: *ignore_case, ..StringMatcher::default() };
+            match comparison {
+                Comparison::Exact => matcher.exact = Some(text.clone()),
+                Comparison::Prefix => matcher.prefix = Some(text.clone()),
+                Comparison::Suffix => matcher.suffix = Some(text.clone()),
+                Comparison::Contains => matcher.contains = Some(text.clone()),
+                Comparison::Regex => matcher.safe_regex = Some(text.as_str().into()),
+            }
+            match part {
+                Part::Path => rule.url_path = Some(PathMatcher { path: Some(matcher) }),
+                Part::Header(name) => rule.header = Some(HeaderMatcher { string_match: Some(matcher), ..header(name) }),
+            }
         }
-        earlier.push(condition);
     }
-    found
-}
-
-fn every_request() -> RbacPermission {
-    RbacPermission { any: Some(true), ..RbacPermission::default() }
-}
-
-fn all(rules: Vec<RbacPermission>) -> RbacPermission {
-    RbacPermission { and_rules: Some(PermissionSet { rules }), ..RbacPermission::default() }
-}
-
-fn condition(http: &HttpPermission) -> RbacPermission {
-    let given = |text: &String| Some(text.clone()).filter(|text| !text.is_empty());
-    let path = StringMatcher {
-        exact: given(&http.path_exact),
-        prefix: given(&http.path_prefix),
-        safe_regex: given(&http.path_regex).map(|regex| regex.as_str().into()),
-        ..StringMatcher::default()
-    };
-    let mut rules = Vec::new();
-    if path != StringMatcher::default() {
-        rules.push(RbacPermission { url_path: Some(PathMatcher { path: Some(path) }), ..RbacPermission::default() });
-    }
-    if !http.methods.is_empty() {
-        let one_of = StringMatcher { safe_regex: Some(http.methods.join("|").as_str().into()), ..Default::default() };
-        let method =
-            HeaderMatcher { name: ":method".to_owned(), string_match: Some(one_of), ..HeaderMatcher::default() };
-        rules.push(RbacPermission { header: Some(method), ..RbacPermission::default() });
-    }
-    let headers = http.header.iter().map(|given| header(&as_match(given)));
-    rules.extend(headers.map(|header| RbacPermission { header: Some(header), ..RbacPermission::default() }));
-    if rules.is_empty() { every_request() } else { all(rules) }
-}
-
-/// Conditions of permissions and of routes have the same fields.
-fn as_match(given: &HeaderPermission) -> HeaderMatch {
-    let HeaderPermission { name, present, exact, prefix, suffix, contains, regex, ignore_case, invert } = given.clone();
-    HeaderMatch { name, present, exact, prefix, suffix, contains, regex, invert, ignore_case }
+    rule
 }
 
 #[cfg(test)]
 mod tests {
     use callboard_proto::config_entry::{ServiceIntentions, SourceIntention};
-    use callboard_proto::intention::{decide, sorted};
+    use callboard_proto::enforce::decisions;
+    use callboard_proto::intention::{Intention, decide};
     use proptest::prelude::*;
 
     use super::*;
@@ -158,7 +141,7 @@ mod tests {
         #[test]
         fn envoy_decides_as_this_node(entries in entries(), open in any::<bool>()) {
             let default = if open { Action::Allow } else { Action::Deny };
-            let rules = rules(&sorted(Intention::all(&entries)), default, &str::to_owned);
+            let rules = rules(&decisions(Intention::all(&entries), |_| false), default, &str::to_owned);
             for source in ["a", "b", "c", "d"] {
                 let expected = decide(Intention::all(&entries), source, "web", default).is_allowed();
                 prop_assert_eq!(accepts(&rules, source), expected, "{} in {:?}", source, rules);

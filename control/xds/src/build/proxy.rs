@@ -4,8 +4,9 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use callboard_node::connect::envoy::ProxySettings;
-use callboard_proto::config_entry::{Action, SourceIntention};
-use callboard_proto::intention::{ANY, Intention, decide};
+use callboard_proto::config_entry::Action;
+use callboard_proto::enforce::{Decision, EscapedSlashes, IncomingHttp, Underscores};
+use callboard_proto::intention::ANY;
 
 use super::cluster::http_version;
 use super::input::{Input, Resource};
@@ -13,9 +14,9 @@ use super::intentions::rules;
 use super::tls::for_callers;
 use super::{by_routes, router};
 use crate::message::{
-    Address, ClientCertDetails, Cluster, ClusterLoadAssignment, ConnectionLimit, ConnectionRbac, Endpoint, Filter,
-    FilterChain, HttpConnectionManager, LbEndpoint, Listener, LocalityLbEndpoints, RequestRbac, Route, RouteAction,
-    RouteConfiguration, RouteMatch, TcpProxy, TypedExtension, UpgradeConfig, VirtualHost,
+    Address, ClientCertDetails, Cluster, ClusterLoadAssignment, CommonHttpOptions, ConnectionLimit, ConnectionRbac,
+    Endpoint, Filter, FilterChain, HttpConnectionManager, LbEndpoint, Listener, LocalityLbEndpoints, RequestRbac,
+    Route, RouteAction, RouteConfiguration, RouteMatch, TcpProxy, TypedExtension, UpgradeConfig, VirtualHost,
 };
 
 /// The cluster of the application behind the proxy.
@@ -73,8 +74,8 @@ pub(crate) struct Inbound<'a> {
     pub(crate) public: Address,
     /// The address of the application.
     pub(crate) local: Address,
-    /// The intentions for the service, by precedence.
-    pub(crate) intentions: &'a [Intention<'a>],
+    /// What the intentions of the service decide for each caller.
+    pub(crate) intentions: &'a [(&'a str, Decision)],
     /// The action if no intention matches.
     pub(crate) default: Action,
     /// The SPIFFE id of a service.
@@ -84,12 +85,14 @@ pub(crate) struct Inbound<'a> {
 impl Inbound<'_> {
     /// The SPIFFE ids of the callers that may connect by TCP; `None` if callers without an intention may, too.
     pub(crate) fn allowed_callers(&self) -> Option<Vec<String>> {
-        let is_allowed = |caller: &&str| {
-            !self.settings.denies_callers
-                && decide(self.intentions.iter().copied(), caller, self.service, self.default).is_allowed()
-        };
-        let named = self.intentions.iter().map(|intention| intention.source.name.as_str());
-        (!is_allowed(&ANY)).then(|| named.filter(is_allowed).map(self.id).collect())
+        if self.settings.denies_callers {
+            return Some(Vec::new());
+        }
+        let is_allowed = |(_, decision): &&(&str, Decision)| *decision == Decision::Every(Action::Allow);
+        let others = self.intentions.iter().find(|(caller, _)| *caller == ANY);
+        let allows_others = others.as_ref().map_or(self.default == Action::Allow, is_allowed);
+        (!allows_others)
+            .then(|| self.intentions.iter().filter(is_allowed).map(|(caller, _)| (self.id)(caller)).collect())
     }
 }
 
@@ -100,13 +103,11 @@ pub(crate) fn intention_filters(input: &Inbound<'_>) -> [Resource; 2] {
         if input.settings.denies_callers { (&[][..], Action::Deny) } else { (input.intentions, input.default) };
     let requests = RequestRbac { rules: Some(rules(intentions, default, input.id)) };
     // TCP has no request to match, so an intention with permissions denies the connection.
-    let whole = |one: &Intention<'_>| SourceIntention {
-        action: one.source.action.or(Some(Action::Deny)),
-        ..one.source.clone()
+    let whole = |decision: &Decision| match decision {
+        Decision::Every(action) => Decision::Every(*action),
+        Decision::ByRequest(_) => Decision::Every(Action::Deny),
     };
-    let sources: Vec<SourceIntention> = intentions.iter().map(whole).collect();
-    let intentions: Vec<_> =
-        intentions.iter().zip(&sources).map(|(one, source)| Intention { source, ..*one }).collect();
+    let intentions: Vec<_> = intentions.iter().map(|(caller, decision)| (*caller, whole(decision))).collect();
     let connections =
         ConnectionRbac { rules: Some(rules(&intentions, default, input.id)), stat_prefix: "connect_authz".to_owned() };
     let filters = [TypedExtension::new(REQUEST_RBAC, &requests), TypedExtension::new(CONNECTION_RBAC, &connections)];
@@ -122,9 +123,7 @@ pub(crate) fn inbound(input: &Inbound<'_>) -> (Resource, Cluster) {
             stat_prefix: "public_listener".to_owned(),
             route_config: Some(all_requests(to_application(LOCAL, settings))),
             http_filters: vec![rbac, router()],
-            forward_client_cert_details: HttpConnectionManager::SANITIZE_SET,
-            set_current_client_cert_details: Some(ClientCertDetails { subject: Some(true), dns: true, uri: true }),
-            ..HttpConnectionManager::default()
+            ..preparing(settings.incoming_http)
         })]
     } else {
         let idle_timeout = settings.idle_timeout.map(Into::into);
@@ -152,6 +151,32 @@ pub(crate) fn inbound(input: &Inbound<'_>) -> (Resource, Cluster) {
     )
 }
 
+/// The settings that prepare a request before intentions decide about it.
+fn preparing(incoming: IncomingHttp) -> HttpConnectionManager {
+    let headers_with_underscores_action = match incoming.underscores {
+        Underscores::Allow => CommonHttpOptions::ALLOW,
+        Underscores::Reject => CommonHttpOptions::REJECT_REQUEST,
+        Underscores::Drop => CommonHttpOptions::DROP_HEADER,
+    };
+    HttpConnectionManager {
+        forward_client_cert_details: if incoming.hides_caller {
+            HttpConnectionManager::SANITIZE
+        } else {
+            HttpConnectionManager::SANITIZE_SET
+        },
+        set_current_client_cert_details: Some(ClientCertDetails { subject: Some(true), dns: true, uri: true }),
+        normalize_path: Some(true),
+        merge_slashes: incoming.merges_slashes,
+        path_with_escaped_slashes_action: match incoming.escaped_slashes {
+            EscapedSlashes::Keep => HttpConnectionManager::KEEP_UNCHANGED,
+            EscapedSlashes::Reject => HttpConnectionManager::REJECT_REQUEST,
+            EscapedSlashes::Unescape => HttpConnectionManager::UNESCAPE_AND_FORWARD,
+        },
+        common_http_protocol_options: Some(CommonHttpOptions { headers_with_underscores_action }),
+        ..HttpConnectionManager::default()
+    }
+}
+
 /// The action for requests to a cluster of the application.
 pub(super) fn to_application(cluster: &str, settings: &ProxySettings) -> RouteAction {
     RouteAction {
@@ -165,7 +190,11 @@ pub(super) fn to_application(cluster: &str, settings: &ProxySettings) -> RouteAc
 
 fn all_requests(action: RouteAction) -> RouteConfiguration {
     let everything = RouteMatch { prefix: Some("/".to_owned()), ..RouteMatch::default() };
-    let route = Route { matches: Some(everything), route: Some(action), ..Route::default() };
+    // CGI and its descendants read an underscore as a hyphen.
+    let sign = |bit: u8| if bit == 0 { '-' } else { '_' };
+    let spelling = |bits: u8| format!("x{}forwarded{}client{}cert", sign(bits & 1), sign(bits & 2), sign(bits & 4));
+    let request_headers_to_remove = (1..8).map(spelling).collect();
+    let route = Route { matches: Some(everything), route: Some(action), request_headers_to_remove, ..Route::default() };
     let host = VirtualHost { name: LOCAL.to_owned(), domains: vec!["*".to_owned()], routes: vec![route] };
     RouteConfiguration { name: LOCAL.to_owned(), virtual_hosts: vec![host], validate_clusters: None }
 }

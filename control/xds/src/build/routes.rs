@@ -75,7 +75,7 @@ fn matches(http: &HttpMatch, client: ClientKind) -> RouteMatch {
 }
 
 /// A condition on a header. As in Envoy, a missing header matches only the inverted `Present`.
-pub(super) fn header(given: &HeaderMatch) -> HeaderMatcher {
+fn header(given: &HeaderMatch) -> HeaderMatcher {
     let some = |text: &String| Some(text.clone()).filter(|text| !text.is_empty());
     let text = StringMatcher {
         exact: some(&given.exact),

@@ -90,11 +90,37 @@ pub(crate) struct HttpConnectionManager {
     pub(crate) upgrade_configs: Vec<UpgradeConfig>,
     #[prost(message, optional, tag = "24")]
     pub(crate) stream_idle_timeout: Option<Span>,
+    #[prost(message, optional, tag = "30")]
+    pub(crate) normalize_path: Option<bool>,
+    #[prost(bool, tag = "33")]
+    pub(crate) merge_slashes: bool,
+    #[prost(message, optional, tag = "35")]
+    pub(crate) common_http_protocol_options: Option<CommonHttpOptions>,
+    #[prost(int32, tag = "45")]
+    pub(crate) path_with_escaped_slashes_action: i32,
 }
 
 impl HttpConnectionManager {
+    pub(crate) const KEEP_UNCHANGED: i32 = 1;
+    pub(crate) const REJECT_REQUEST: i32 = 2;
+    pub(crate) const UNESCAPE_AND_FORWARD: i32 = 4;
+
+    /// Removes the caller's `x-forwarded-client-cert`.
+    pub(crate) const SANITIZE: i32 = 0;
     /// Replaces the caller's `x-forwarded-client-cert`.
     pub(crate) const SANITIZE_SET: i32 = 3;
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct CommonHttpOptions {
+    #[prost(int32, tag = "5")]
+    pub(crate) headers_with_underscores_action: i32,
+}
+
+impl CommonHttpOptions {
+    pub(crate) const ALLOW: i32 = 0;
+    pub(crate) const REJECT_REQUEST: i32 = 1;
+    pub(crate) const DROP_HEADER: i32 = 2;
 }
 
 #[derive(Clone, PartialEq, Message)]

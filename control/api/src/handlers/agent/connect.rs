@@ -6,7 +6,7 @@ use callboard_proto::api::connect::{AuthorizeAnswer, AuthorizeRequest, CaRoots, 
 use callboard_proto::api::decode::{Unknown, from_slice};
 use callboard_proto::api::meta;
 use callboard_proto::index::wait_for;
-use callboard_proto::intention::{ServiceId, decide};
+use callboard_proto::intention::ServiceId;
 use http::{HeaderName, HeaderValue};
 
 use crate::handlers::connect::ca::{Shape, roots};
@@ -91,9 +91,8 @@ async fn authorize(call: &mut Call<'_>) -> Result<Response, Failure> {
     call.permit(Resource::Service, &asked.target, Level::Write)?;
     let view = call.api.cluster.query(options.consistency).await?;
     let default = call.api.authority.default_action();
-    let intentions = view.registry.intentions_to(&asked.target);
-    let verdict = decide(intentions, &caller.service, &asked.target, default);
-    let answer = AuthorizeAnswer { authorized: verdict.is_allowed(), reason: verdict.reason().into() };
+    let (authorized, reason) = view.registry.authorize(&caller.service, &asked.target, default);
+    let answer = AuthorizeAnswer { authorized, reason: reason.into() };
     let mut response = json(&answer, call.pretty());
     stamp_cache(&mut response, call);
     Ok(response)

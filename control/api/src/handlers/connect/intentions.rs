@@ -10,12 +10,13 @@ use callboard_cluster::acl::Access;
 use callboard_proto::Index;
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::intention::{IntentionBody, IntentionCheck, IntentionId, IntentionShown};
+use callboard_proto::api::meta::DEFAULT_INTENTION_POLICY;
 use callboard_proto::api::query::ReadOptions;
 use callboard_proto::config_entry::EntryKind;
 use callboard_proto::filter::Filter;
-use callboard_proto::intention::{End, Intention, decide, sorted};
+use callboard_proto::intention::{End, Intention, sorted};
 use callboard_registry::{Registry, Topic};
-use http::StatusCode;
+use http::{HeaderValue, StatusCode};
 
 use super::intention_input::{ends, rows, service_in};
 use super::intention_write::{create, delete_by_id, delete_exact, put_by_id, put_exact};
@@ -134,10 +135,16 @@ async fn matching(call: &mut Call<'_>) -> Result<Response, Failure> {
     if names.is_empty() {
         return Err(Failure::BadRequest("required query parameter 'name' not set".to_owned()));
     }
-    for name in &names {
-        call.permit(Resource::Intention, name, Level::Read)?;
-    }
-    read(call, &options, &Matching { end, names, pretty: call.pretty() }).await
+    let query = Matching { end, names, pretty: call.pretty() };
+    let permit =
+        |call: &Call<'_>| query.names.iter().try_for_each(|name| call.permit(Resource::Intention, name, Level::Read));
+    permit(call)?;
+    let mut response = read(call, &options, &query).await?;
+    // The permission may have been removed during the wait. An empty list would lift the denials of a proxy.
+    permit(call)?;
+    let default = HeaderValue::from_static(call.api.authority.default_action().as_str());
+    response.headers_mut().insert(DEFAULT_INTENTION_POLICY, default);
+    Ok(response)
 }
 
 async fn check(call: &mut Call<'_>) -> Result<Response, Failure> {
@@ -147,8 +154,7 @@ async fn check(call: &mut Call<'_>) -> Result<Response, Failure> {
     call.permit(Resource::Service, &destination, Level::Read)?;
     let view = call.api.cluster.query(options.consistency).await?;
     let default = call.api.authority.default_action();
-    let intentions = view.registry.intentions_to(&destination);
-    let allowed = decide(intentions, &source, &destination, default).is_allowed();
+    let (allowed, _) = view.registry.authorize(&source, &destination, default);
     Ok(json(&IntentionCheck { allowed }, call.pretty()))
 }
 
@@ -219,6 +225,15 @@ struct Matching {
     pretty: bool,
 }
 
+/// An intention with what its entry requires of all callers.
+#[derive(serde::Serialize)]
+struct Matched<'a> {
+    #[serde(flatten)]
+    shown: IntentionShown,
+    #[serde(rename = "JWT", skip_serializing_if = "Option::is_none")]
+    jwt: Option<&'a serde_json::Value>,
+}
+
 impl BlockingQuery for Matching {
     fn topics(&self) -> Vec<Topic> {
         topics()
@@ -244,9 +259,10 @@ impl BlockingQuery for Matching {
                 End::Source => sorted(all(registry).filter(|intention| intention.concerns(End::Source, name))),
             };
             let some = found.iter().filter(|_| seen);
-            (name.clone(), some.map(|intention| show(registry, intention)).collect::<Vec<_>>())
+            let row = |intention| Matched { shown: show(registry, intention), jwt: registry.required_jwt(intention) };
+            (name.clone(), some.map(row).collect::<Vec<_>>())
         };
-        let shown: BTreeMap<String, Vec<IntentionShown>> = self.names.iter().map(of).collect();
+        let shown: BTreeMap<String, Vec<Matched<'_>>> = self.names.iter().map(of).collect();
         Answer::Json(encode(&shown, self.pretty))
     }
 }

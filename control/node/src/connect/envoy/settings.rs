@@ -8,6 +8,7 @@ use std::time::Duration;
 use callboard_proto::api::decode::{Unknown, from_value};
 use callboard_proto::api::proxy::{ProxyRequest, Upstream};
 use callboard_proto::config_entry::{UpstreamConfig, central};
+use callboard_proto::enforce::IncomingHttp;
 use serde_json::{Value, json};
 
 use super::fields::{Fields, elements, is_set};
@@ -52,6 +53,8 @@ pub struct ProxySettings {
     pub upstreams: Vec<UpstreamSettings>,
     /// Versions and cipher suites.
     pub tls: MeshTls,
+    /// How the requests of callers are prepared.
+    pub incoming_http: IncomingHttp,
     /// Whether all callers are denied, because a setting that may protect the service cannot be enforced.
     pub denies_callers: bool,
     /// The settings that do not take effect, each with its consequence.
@@ -108,6 +111,7 @@ impl ProxySettings {
         // Not the merged list, in which a proxy's own extensions hide those of the entries.
         let lists = [&proxy.envoy_extensions, &entries.proxies["EnvoyExtensions"], &entries.service["EnvoyExtensions"]];
         lists.into_iter().flat_map(elements).for_each(|extension| settings.read_extension(extension));
+        settings.incoming_http = IncomingHttp::stored(entries.mesh.get("HTTP"));
         match MeshTls::read(&entries.mesh["TLS"]) {
             Ok(tls) => settings.tls = tls,
             Err(reason) => {
