@@ -49,6 +49,14 @@ impl AgentTls {
         AgentTls { options, is_required }
     }
 
+    /// The settings of gRPC's TLS credentials (gRFC A65).
+    pub(crate) fn for_grpc(&self) -> Value {
+        let TlsOptions { ca_file, client_cert, client_key, .. } = &self.options;
+        let files =
+            [("ca_certificate_file", ca_file), ("certificate_file", client_cert), ("private_key_file", client_key)];
+        files.into_iter().filter_map(|(name, file)| Some((name, file.as_ref()?.to_string_lossy()))).collect()
+    }
+
     /// Finds the gRPC port. With any TLS setting, it has TLS unless the address says otherwise, or the agent is on this
     /// host and reports that it has none.
     pub(crate) async fn address(&self, api: &Api, given: Option<&str>) -> Result<GrpcAddress, Failure> {

@@ -6,6 +6,7 @@ use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
 use crate::client::{ClientFlags, Secret};
+use crate::envoy_tls::AgentTls;
 use crate::error::CommandResult;
 use crate::grpc_address::{self, GrpcAddress};
 use crate::output::print_json;
@@ -84,10 +85,11 @@ pub(crate) async fn run(grpc: Grpc) -> CommandResult {
 }
 
 fn server(address: &GrpcAddress, flags: &Bootstrap) -> Value {
-    let credentials = match (address.tls || flags.grpc_ca_file.is_some(), &flags.grpc_ca_file) {
-        (false, _) => json!({"type": "insecure"}),
-        (true, None) => json!({"type": "tls"}),
-        (true, Some(file)) => json!({"type": "tls", "config": {"ca_certificate_file": file}}),
+    let config = AgentTls::new(flags.client.tls(), flags.grpc_ca_file.clone(), None).for_grpc();
+    let credentials = match address.tls || flags.grpc_ca_file.is_some() {
+        false => json!({"type": "insecure"}),
+        true if config == json!({}) => json!({"type": "tls"}),
+        true => json!({"type": "tls", "config": config}),
     };
     json!({"server_uri": address.authority(), "channel_creds": [credentials], "server_features": ["xds_v3"]})
 }

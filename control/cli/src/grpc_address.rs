@@ -4,6 +4,7 @@ use serde_json::Value;
 
 use crate::client::{Api, Target};
 use crate::error::{Failure, Kind};
+use crate::output::print_note;
 
 /// The gRPC port of an agent.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -63,7 +64,16 @@ pub(crate) async fn find(api: &Api, given: Option<&str>) -> Result<GrpcAddress, 
         let wrong = || Failure::usage(format!("the gRPC address {text:?} is invalid; accepted: HOST:PORT"));
         return GrpcAddress::parse(&text).ok_or_else(wrong);
     }
-    let ports = ports(api).await?;
+    let ports = match ports(api).await {
+        Err(failure) if failure.kind == Kind::Denied => {
+            print_note("The token lacks agent:read; assuming the usual gRPC port. Set -grpc-addr for another one");
+            match api.client.servers().iter().any(callboard::http::Address::is_https) {
+                true => Ports { plain: None, tls: Some(8503) },
+                false => Ports { plain: Some(8502), tls: None },
+            }
+        }
+        ports => ports?,
+    };
     let authority = api.client.servers().first().map(|server| server.authority().to_owned()).unwrap_or_default();
     let host = match authority.rsplit_once(':') {
         Some((host, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => host.trim_matches(['[', ']']),
