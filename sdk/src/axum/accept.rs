@@ -3,10 +3,10 @@
 use axum::serve::{ListenerExt, TapIo};
 use tokio::net::{TcpListener, TcpStream};
 
-/// Yields connections that are ready for HTTP. After an error, such as too many open files, it waits and continues.
-pub(crate) type Acceptor = TapIo<TcpListener, fn(&mut TcpStream)>;
+/// Yields connections. After an error, such as too many open files, it waits and continues.
+pub(crate) type PlainListener = TapIo<TcpListener, fn(&mut TcpStream)>;
 
-pub(super) fn acceptor(listener: TcpListener) -> Acceptor {
+pub(super) fn plain(listener: TcpListener) -> PlainListener {
     listener.tap_io(|stream| {
         // Otherwise the second part of a response waits for a delayed acknowledgement of the first.
         if let Err(error) = stream.set_nodelay(true) {

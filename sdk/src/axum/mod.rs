@@ -5,7 +5,11 @@
 //! server stops accepting, requests in flight finish, and the instance is deregistered. `tonic::serve` shares all of this.
 
 mod accept;
+#[cfg(feature = "tls")]
+pub(crate) mod mesh;
 mod probes;
 mod serve;
 
+#[cfg(feature = "tonic")]
+pub(crate) use serve::Acceptor;
 pub use serve::{Registering, Serve, Serving, serve};

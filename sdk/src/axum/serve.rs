@@ -9,7 +9,9 @@ use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::accept::{Acceptor, acceptor};
+use super::accept::{PlainListener, plain};
+#[cfg(feature = "tls")]
+use super::mesh::{MeshListener, enforce};
 use super::probes::Probes;
 use crate::call::InboundLayer;
 use crate::client::Client;
@@ -47,10 +49,29 @@ use crate::tower::FlightLayer;
 /// ```
 pub fn serve(listener: TcpListener, router: Router) -> Serve {
     let serve = Serve::new(listener, router, |acceptor, router, stop| async move {
-        let server = axum::serve(acceptor, router.into_make_service_with_connect_info::<SocketAddr>());
-        Ok(server.with_graceful_shutdown(stop.cancelled_owned()).await?)
+        match acceptor {
+            Acceptor::Plain(listener) => {
+                let server = axum::serve(listener, router.into_make_service_with_connect_info::<SocketAddr>());
+                Ok(server.with_graceful_shutdown(stop.cancelled_owned()).await?)
+            }
+            #[cfg(feature = "tls")]
+            Acceptor::Mesh(listener) => {
+                use axum::ServiceExt as _;
+                let service = tower_layer::Layer::layer(&axum::middleware::from_fn(enforce), router.with_state(()));
+                let server =
+                    axum::serve(listener, service.into_make_service_with_connect_info::<crate::mesh::Caller>());
+                Ok(server.with_graceful_shutdown(stop.cancelled_owned()).await?)
+            }
+        }
     });
     serve.probes("/live", "/ready")
+}
+
+/// The source of a server's connections.
+pub(crate) enum Acceptor {
+    Plain(PlainListener),
+    #[cfg(feature = "tls")]
+    Mesh(MeshListener),
 }
 
 /// Starts the task of axum's or tonic's server.
@@ -64,6 +85,8 @@ pub struct Serve {
     probes: Option<(String, String)>,
     drain: Drain,
     spawn: Spawn,
+    #[cfg(feature = "tls")]
+    is_mesh: bool,
 }
 
 impl std::fmt::Debug for Serve {
@@ -80,7 +103,23 @@ impl Serve {
         run: impl FnOnce(Acceptor, Router, CancellationToken) -> F + Send + Sync + 'static,
     ) -> Self {
         let spawn = Box::new(|acceptor, router, stop| tokio::spawn(run(acceptor, router, stop)));
-        Self { listener, router, probes: None, drain: Drain::default(), spawn }
+        Self {
+            listener,
+            router,
+            probes: None,
+            drain: Drain::default(),
+            spawn,
+            #[cfg(feature = "tls")]
+            is_mesh: false,
+        }
+    }
+
+    /// Serves only other services of the [mesh](crate::mesh), with mutual TLS and as far as intentions allow them. Handlers
+    /// find the [`Caller`](crate::mesh::Caller) in the extensions of a request. The probes need a certificate too.
+    #[cfg(feature = "tls")]
+    pub fn mesh(mut self) -> Self {
+        self.is_mesh = true;
+        self
     }
 
     /// Sets how the instance leaves.
@@ -152,10 +191,20 @@ impl Registering {
     }
 
     async fn launch(self) -> Result<(Server, Client, Service), Error> {
-        let Self { serve: Serve { listener, router, probes: paths, drain, spawn }, client, mut service } = self;
+        let Self { serve: Serve { listener, router, probes: paths, drain, spawn, .. }, client, mut service } = self;
         let address = listener
             .local_addr()
             .map_err(|error| Error::Config { setting: "listener", reason: format!("no local address: {error}") })?;
+        let acceptor = match plain(listener) {
+            #[cfg(feature = "tls")]
+            listener if self.serve.is_mesh => {
+                let mesh = client.mesh(service.name()).await?;
+                mesh.intentions().await?;
+                service = service.connect_native();
+                Acceptor::Mesh(MeshListener::new(listener, mesh))
+            }
+            listener => Acceptor::Plain(listener),
+        };
         let in_flight = InFlight::default();
         let probes = Probes { flight: FlightLayer::new(in_flight.clone()), standing: Arc::default() };
         let reporter = LoadReporter::new();
@@ -177,7 +226,7 @@ impl Registering {
             router = probes.clone().add(router, &live, &ready);
         }
         let stop = CancellationToken::new();
-        let task = spawn(acceptor(listener), router, stop.clone());
+        let task = spawn(acceptor, router, stop.clone());
         let stop = stop.drop_guard();
         Ok((
             Server { address, in_flight: in_flight.clone(), probes, drain, stop, task, _responder: responder },

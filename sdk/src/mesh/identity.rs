@@ -1,26 +1,16 @@
-//! The identity of a service in the mesh: obtains its certificate, follows renewals, and opens both sides of connections.
+//! The identity of a service in the mesh: obtains its certificate, follows renewals, and presents it in calls.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use callboard_proto::api::connect::{AuthorizeAnswer, AuthorizeRequest};
-use callboard_proto::intention::ServiceId;
-use http::Method;
-use tokio::net::TcpStream;
-
 use super::credentials::Certificate;
 use super::intentions::Intentions;
-use super::peer_verifier::spiffe_id;
 use super::renewal::Renewals;
 use super::settings::Settings;
-use super::stream::MeshStream;
-use crate::error::{Error, chain};
+use crate::error::Error;
 use crate::net::Tls;
-use crate::registry::{Idempotency, RegistryHandle, decode, encode};
+use crate::registry::RegistryHandle;
 use crate::watch::last_good_file::Store;
-
-/// How long a TLS handshake may take.
-const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
 
 /// The identity of a service. Its certificate is renewed before it expires, without dropping a connection; clones share
 /// it. Created by [`crate::Client::mesh`].
@@ -39,13 +29,14 @@ const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
 /// ```
 #[derive(Clone)]
 pub struct Mesh {
-    shared: Arc<Shared>,
+    pub(super) shared: Arc<Shared>,
 }
 
-struct Shared {
-    service: String,
+pub(super) struct Shared {
+    pub(super) service: String,
     registry: RegistryHandle,
-    settings: Arc<Settings>,
+    pub(super) settings: Arc<Settings>,
+    pub(super) intentions: Intentions,
     _renewals: Renewals,
 }
 
@@ -58,13 +49,19 @@ impl Mesh {
         patience: Duration,
     ) -> Result<Self, Error> {
         let settings = Arc::default();
+        // Followed from the start, because the first caller may come while the registry is away.
+        let intentions = Intentions::follow(&registry, service, store(&format!("mesh/intentions/{service}")))?;
         let renewals = Renewals::start(&registry, service, &settings, store, patience).await?;
-        Ok(Self { shared: Arc::new(Shared { service: service.to_owned(), registry, settings, _renewals: renewals }) })
-    }
-
-    /// Returns the current config entry `mesh`; null if there is none.
-    pub(crate) fn entry(&self) -> Arc<serde_json::Value> {
-        self.shared.settings.entry()
+        intentions.tried(patience).await;
+        Ok(Self {
+            shared: Arc::new(Shared {
+                service: service.to_owned(),
+                registry,
+                settings,
+                intentions,
+                _renewals: renewals,
+            }),
+        })
     }
 
     /// Returns TLS for calls to a service, which must present a certificate for this name. Where the registry's rules lead
@@ -87,52 +84,13 @@ impl Mesh {
         self.shared.settings.credentials.shown()
     }
 
-    /// Follows the intentions for the service, to decide about each request of the callers that [`Self::authenticate`]
-    /// accepts.
+    /// Waits until the intentions for the service are known, from the registry or the cache, and returns them.
     ///
     /// # Errors
     /// [`Error::Answer`] when the registry refuses to list them or does not respond in time.
     pub async fn intentions(&self) -> Result<Intentions, Error> {
-        Intentions::start(&self.shared.registry, &self.shared.service).await
-    }
-
-    /// Performs the TLS handshake with a caller, and asks the registry whether the intentions allow it.
-    ///
-    /// # Errors
-    /// [`Error::CallerRefused`] when the handshake fails or the caller is not allowed, otherwise as every request. The
-    /// connection is closed then.
-    pub async fn accept(&self, stream: TcpStream) -> Result<MeshStream, Error> {
-        let stream = self.authenticate(stream).await?;
-        let (target, client_cert_uri) = (self.shared.service.clone(), stream.uri.clone());
-        let request = AuthorizeRequest { target, client_cert_uri, ..AuthorizeRequest::default() };
-        let (api, body) = (self.shared.registry.api(), encode("authorizing a caller", &request)?);
-        let path = "/v1/agent/connect/authorize";
-        let (doing, response) = api.call(&Method::POST, path, body, Idempotency::Safe).await?;
-        let answer: AuthorizeAnswer = decode(&doing, &response.body)?;
-        match answer.authorized {
-            true => Ok(stream),
-            false => Err(self.refused(format!("service {} is not allowed: {}", stream.caller, answer.reason))),
-        }
-    }
-
-    fn refused(&self, reason: String) -> Error {
-        Error::CallerRefused { service: self.shared.service.clone(), reason }
-    }
-
-    /// Performs the TLS handshake with a caller, without asking whether it is allowed: [`Self::intentions`] decides about
-    /// each of its requests.
-    ///
-    /// # Errors
-    /// [`Error::CallerRefused`] when the handshake fails. The connection is closed then.
-    pub async fn authenticate(&self, stream: TcpStream) -> Result<MeshStream, Error> {
-        let handshake = tokio::time::timeout(HANDSHAKE_MAX, self.shared.settings.accept(stream)).await;
-        let stream = handshake
-            .map_err(|_| self.refused(format!("no TLS handshake within {HANDSHAKE_MAX:?}")))?
-            .map_err(|error| self.refused(chain(&error)))?;
-        let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
-        let uri = certificate.and_then(spiffe_id).unwrap_or_default();
-        let caller = ServiceId::parse(&uri).ok_or_else(|| self.refused(format!("{uri:?} is no service")))?.service;
-        Ok(MeshStream { stream: Box::new(stream), caller, uri })
+        let Shared { service, registry, intentions, .. } = &*self.shared;
+        intentions.known(service, registry.api().request_timeout).await.map(|()| intentions.clone())
     }
 }
 

@@ -1,284 +1,208 @@
-//! The intentions of a service: which callers may send which requests. Follows the registry, decides without asking it.
-//!
-//! The most specific intention for a caller applies. One with permissions decides by path, method and headers: the first
-//! permission that matches counts. Where nothing matches, the registry's default policy does.
+//! Follows the intentions of a service, and keeps them in the cache. No decision waits for the registry.
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
-use callboard_proto::api::meta::DEFAULT_ACL_POLICY;
-use callboard_proto::api::query::escape;
-use callboard_proto::config_entry::{Action, HeaderMatch, HttpMatch, HttpPermission, Permission};
-use callboard_proto::intention::{ANY, precedence};
-use serde::Deserialize;
-use tracing::warn;
+use callboard_proto::Index;
+use callboard_proto::api::meta::{DEFAULT_ACL_POLICY, DEFAULT_INTENTION_POLICY};
+use callboard_proto::api::query::{Consistency, ReadOptions, escape};
+use callboard_proto::config_entry::Action;
+use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
+use tokio_util::sync::DropGuard;
+use tracing::{info, warn};
 
+use super::renewal::{CACHE_AFTER, read_cache};
+use super::verdict::{Refusal, Row, Verdicts};
 use crate::error::{Error, chain};
-use crate::registry::RegistryHandle;
-use crate::route::{CallView, Matcher, RuleError, normalized};
-use crate::watch::{BlockingQuery, QueryLoop, Update, WatchedValue, from_json, query_settings};
+use crate::registry::{Api, ApiResponse, RegistryHandle};
+use crate::route::CallView;
+use crate::watch::last_good_file::{LastGood, Store, Writer};
+use crate::watch::{BlockingQuery, QueryLoop, Update, from_json, query_settings};
 
-/// The live intentions of a service; clones share them. Created by [`super::Mesh::intentions`].
+/// How often a registry is asked whose responses have no index, such as Consul 1.7.
+const POLL: Duration = Duration::from_secs(2);
+/// A caller that no intention names.
+const UNNAMED_CALLER: &str = "callboard-unnamed-caller";
+
+/// The live intentions of a service; clones share them. Returned by [`super::Mesh::intentions`].
 #[derive(Clone)]
 pub struct Intentions {
-    state: WatchedValue<State>,
+    state: watch::Receiver<State>,
+    _task: Arc<DropGuard>,
 }
 
-/// Why a request is refused.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Refusal {
-    /// An intention denies every request of the caller.
-    Caller,
-    /// A permission of the intention denies the request.
-    Request,
-    /// No intention allows it, and the registry's default policy is to deny.
-    Default,
-}
-
-impl fmt::Display for Refusal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Refusal::Caller => "an intention denies the caller",
-            Refusal::Request => "an intention denies the request",
-            Refusal::Default => "no intention allows it",
-        })
-    }
-}
-
-#[derive(Debug, Default)]
+#[derive(Default)]
 struct State {
-    rules: Option<Arc<Rules>>,
-    error: Option<Arc<Error>>,
+    verdicts: Option<Verdicts>,
+    error: Option<Error>,
 }
 
-/// The intentions, the most specific first.
-#[derive(Debug)]
-struct Rules {
-    callers: Vec<(String, Decision)>,
+/// What decisions depend on: the content of the cache file.
+#[derive(PartialEq, Serialize, Deserialize)]
+struct Listing {
+    rows: Vec<Row>,
     default: Action,
 }
 
-#[derive(Debug)]
-enum Decision {
-    Every(Action),
-    ByRequest(Vec<(Action, Matcher)>),
-}
-
-/// An intention in the registry's response.
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-struct Row {
-    source_name: String,
-    destination_name: String,
-    action: String,
-    permissions: Option<Vec<Permission>>,
-}
-
 impl Intentions {
-    /// Waits until the intentions are known.
-    pub(super) async fn start(registry: &RegistryHandle, service: &str) -> Result<Self, Error> {
+    pub(super) fn follow(registry: &RegistryHandle, service: &str, store: Option<Store>) -> Result<Self, Error> {
+        let (permit, end) = registry.follow()?;
         let path = format!("/v1/connect/intentions/match?by=destination&name={}", escape(service));
-        let query = QueryLoop::new(registry, path, BlockingQuery::new(query_settings(registry)), |response| {
-            let found: BTreeMap<String, Option<Vec<Row>>> = from_json(response)?;
-            let default = match response.header(DEFAULT_ACL_POLICY) {
-                Some("allow") => Action::Allow,
-                _ => Action::Deny,
-            };
-            Ok(Some(Rules::new(found.into_values().flatten().flatten(), default)))
+        let query = QueryLoop::new(registry, path, BlockingQuery::new(query_settings(registry)), read).polling(POLL);
+        let (sender, state) = watch::channel(State::default());
+        let writer = store.clone().map(|store| store.start(registry.tasks()));
+        let follower = Follower { api: Arc::clone(registry.api()), service: service.to_owned(), state: sender };
+        registry.tasks().spawn_until(&end, async move {
+            let _permit = permit;
+            tokio::join!(follower.run(query, writer), follower.use_cache(store));
         });
-        let mut state =
-            WatchedValue::start(registry, query, State::default(), |old: &Arc<State>, update| match update {
-                Update::Changed(Some(rules)) => Some(State { rules: Some(Arc::new(rules)), error: None }),
-                Update::Changed(None) | Update::Unchanged => None,
-                Update::Failed(error) => {
-                    warn!(error = chain(&error), "could not read the intentions; keeping the previous ones");
-                    Some(State { rules: old.rules.clone(), error: Some(Arc::new(error)) })
-                }
-            })?;
-        let decided = |state: &State| state.rules.is_some() || state.error.as_ref().is_some_and(|e| e.is_refusal());
-        // After the timeout, the state says what is missing.
-        let _ = tokio::time::timeout(registry.api().request_timeout, state.wait_for(decided)).await;
-        let current = state.current();
-        if current.rules.is_some() {
-            return Ok(Self { state });
+        Ok(Self { state, _task: Arc::new(end.drop_guard()) })
+    }
+
+    /// Waits for the first response or failure, or for the cache.
+    pub(super) async fn tried(&self, patience: Duration) {
+        self.wait(patience, |_| true).await;
+    }
+
+    /// Waits until the intentions are known.
+    pub(super) async fn known(&self, service: &str, patience: Duration) -> Result<(), Error> {
+        self.wait(patience, Error::is_refusal).await;
+        let state = self.state.borrow();
+        if state.verdicts.is_some() {
+            return Ok(());
         }
-        let cause = current.error.as_ref().map_or_else(|| "no response in time".to_owned(), |error| chain(&**error));
+        let cause = state.error.as_ref().map_or_else(|| "no response in time".to_owned(), |error| chain(error));
         Err(Error::Answer { doing: format!("getting the intentions of service {service}"), source: cause.into() })
     }
 
-    /// Decides about a request of a caller.
+    async fn wait(&self, patience: Duration, is_final: fn(&Error) -> bool) {
+        let is_over = |state: &State| state.verdicts.is_some() || state.error.as_ref().is_some_and(is_final);
+        // After the timeout, the state says what is missing.
+        let _ = tokio::time::timeout(patience, self.state.clone().wait_for(is_over)).await;
+    }
+
+    /// Waits for a change. Returns false when the client was shut down.
+    pub(super) async fn changed(&mut self) -> bool {
+        self.state.changed().await.is_ok()
+    }
+
+    /// Decides about a request of a caller, by the normal form of its path.
+    ///
+    /// Prefer [`Caller::admit`](super::Caller::admit), which also gives the request that form and reports a later denial.
     ///
     /// # Errors
     /// The reason why it is refused.
     pub fn check(&self, caller: &str, call: &CallView<'_>) -> Result<(), Refusal> {
-        // `start` has waited for the rules, and they are only replaced.
-        self.state.current().rules.as_ref().map_or(Err(Refusal::Default), |rules| rules.check(caller, call))
+        self.judge(caller, Some(call))
+    }
+
+    pub(super) fn judge(&self, caller: &str, call: Option<&CallView<'_>>) -> Result<(), Refusal> {
+        self.state.borrow().verdicts.as_ref().map_or(Err(Refusal::Default), |verdicts| verdicts.check(caller, call))
     }
 }
 
 impl fmt::Debug for Intentions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Intentions").field(&self.state.current().rules).finish()
+        f.debug_tuple("Intentions").field(&self.state.borrow().verdicts).finish()
     }
 }
 
-impl Rules {
-    fn new(rows: impl Iterator<Item = Row>, default: Action) -> Self {
-        let mut rows: Vec<Row> = rows.collect();
-        rows.sort_by_key(|row| std::cmp::Reverse(precedence(&row.source_name, &row.destination_name)));
-        let decision = |row: Row| {
-            let decision = match row.permissions {
-                Some(permissions) if !permissions.is_empty() => {
-                    Decision::ByRequest(permissions.iter().filter_map(compile).collect())
-                }
-                _ if row.action == "allow" => Decision::Every(Action::Allow),
-                _ => Decision::Every(Action::Deny),
-            };
-            (row.source_name, decision)
-        };
-        Self { callers: rows.into_iter().map(decision).collect(), default }
-    }
+/// A listing whose default may be a guess.
+struct Response {
+    listing: Listing,
+    states_default: bool,
+}
 
-    fn check(&self, caller: &str, call: &CallView<'_>) -> Result<(), Refusal> {
-        let covers = |pattern: &str| pattern == ANY || pattern.eq_ignore_ascii_case(caller);
-        let decision = self.callers.iter().find(|(pattern, _)| covers(pattern)).map(|(_, decision)| decision);
-        let (action, refusal) = match decision {
-            None => (self.default, Refusal::Default),
-            Some(Decision::Every(action)) => (*action, Refusal::Caller),
-            Some(Decision::ByRequest(permissions)) => {
-                let normal = normalized(call.uri);
-                let call = CallView { uri: &normal, ..*call };
-                match permissions.iter().find(|(_, matcher)| matcher.matches(&call)) {
-                    Some((action, _)) => (*action, Refusal::Request),
-                    None => (self.default, Refusal::Default),
+fn read(response: &ApiResponse) -> Result<Option<Response>, Error> {
+    let found: BTreeMap<String, Option<Vec<Row>>> = from_json(response)?;
+    let stated = response.header(DEFAULT_INTENTION_POLICY);
+    let default = action(stated.or_else(|| response.header(DEFAULT_ACL_POLICY)) == Some("allow"));
+    let rows = found.into_values().flatten().flatten().collect();
+    Ok(Some(Response { listing: Listing { rows, default }, states_default: stated.is_some() }))
+}
+
+fn action(is_allowed: bool) -> Action {
+    if is_allowed { Action::Allow } else { Action::Deny }
+}
+
+struct Follower {
+    api: Arc<Api>,
+    service: String,
+    state: watch::Sender<State>,
+}
+
+impl Follower {
+    async fn run(&self, mut query: QueryLoop<Response>, writer: Option<Writer>) {
+        let mut last: Option<Listing> = None;
+        loop {
+            let Response { mut listing, states_default } = match query.next().await {
+                Update::Changed(Some(response)) => response,
+                Update::Changed(None) | Update::Unchanged => continue,
+                Update::Failed(error) => {
+                    self.fail(error);
+                    continue;
+                }
+            };
+            if !states_default && !listing.rows.iter().any(Row::covers_every_caller) {
+                match self.ask_default().await {
+                    Ok(default) => listing.default = default,
+                    Err(error) => {
+                        self.fail(error);
+                        query.retry();
+                        continue;
+                    }
                 }
             }
-        };
-        if action == Action::Allow { Ok(()) } else { Err(refusal) }
-    }
-}
-
-/// Compiles a permission. One that cannot be evaluated never allows a request: it is omitted, or denies all.
-fn compile(permission: &Permission) -> Option<(Action, Matcher)> {
-    let matcher = match &permission.jwt {
-        None => matcher(permission.http.as_ref()).map_err(|error| error.to_string()),
-        Some(_) => Err("tokens (JWT) are not verified".to_owned()),
-    };
-    match (matcher, permission.action) {
-        (Ok(matcher), action) => Some((action, matcher)),
-        (Err(reason), Action::Allow) => {
-            warn!(reason, "permission of an intention cannot be evaluated; it allows nothing");
-            None
-        }
-        (Err(reason), Action::Deny) => {
-            warn!(reason, "permission of an intention cannot be evaluated; it denies every request");
-            Some((Action::Deny, Matcher::default()))
-        }
-    }
-}
-
-fn matcher(http: Option<&HttpPermission>) -> Result<Matcher, RuleError> {
-    let Some(http) = http else { return Ok(Matcher::default()) };
-    let header = http.header.iter().cloned().map(|header| HeaderMatch {
-        name: header.name,
-        present: header.present,
-        exact: header.exact,
-        prefix: header.prefix,
-        suffix: header.suffix,
-        contains: header.contains,
-        regex: header.regex,
-        invert: header.invert,
-        ignore_case: header.ignore_case,
-    });
-    Matcher::new(&HttpMatch {
-        path_exact: http.path_exact.clone(),
-        path_prefix: http.path_prefix.clone(),
-        path_regex: http.path_regex.clone(),
-        header: header.collect(),
-        methods: http.methods.clone(),
-        ..HttpMatch::default()
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use http::Request;
-    use serde_json::{Value, json};
-
-    use super::*;
-
-    fn rules(rows: Value, default: Action) -> Rules {
-        Rules::new(serde_json::from_value::<Vec<Row>>(rows).unwrap().into_iter(), default)
-    }
-
-    #[track_caller]
-    fn check(rules: &Rules, caller: &str, request: http::request::Builder, expected: Result<(), Refusal>) {
-        let request = request.body(()).unwrap();
-        assert_eq!(rules.check(caller, &CallView::of(&request)), expected, "{caller} {request:?}");
-    }
-
-    #[test]
-    fn the_most_specific_intention_counts_and_then_its_first_permission() {
-        let rules = rules(
-            json!([
-                {"SourceName": "*", "DestinationName": "web", "Action": "deny"},
-                {"SourceName": "shop", "DestinationName": "web", "Permissions": [
-                    {"Action": "deny", "HTTP": {"PathPrefix": "/admin"}},
-                    {"Action": "allow", "HTTP": {"PathPrefix": "/", "Methods": ["GET"]}},
-                    {"Action": "allow", "HTTP": {"Header": [{"Name": "x-role", "Exact": "editor"}]}}]},
-                {"SourceName": "batch", "DestinationName": "*", "Action": "allow"},
-            ]),
-            Action::Allow,
-        );
-        check(&rules, "Shop", Request::get("/items"), Ok(()));
-        check(&rules, "shop", Request::get("/admin/x"), Err(Refusal::Request));
-        check(&rules, "shop", Request::post("/items").header("x-role", "editor"), Ok(()));
-        check(&rules, "shop", Request::post("/items"), Ok(()));
-        check(&rules, "other", Request::get("/items"), Err(Refusal::Caller));
-        check(&rules, "batch", Request::get("/items"), Err(Refusal::Caller));
-    }
-
-    #[test]
-    fn the_default_policy_decides_where_nothing_matches() {
-        let row = json!([{"SourceName": "a", "DestinationName": "web",
-            "Permissions": [{"Action": "allow", "HTTP": {"PathExact": "/a"}}]}]);
-        for (default, expected) in [(Action::Allow, Ok(())), (Action::Deny, Err(Refusal::Default))] {
-            let rules = rules(row.clone(), default);
-            check(&rules, "a", Request::get("/a"), Ok(()));
-            check(&rules, "a", Request::get("/b"), expected);
-            check(&rules, "b", Request::get("/a"), expected);
+            if last.as_ref() != Some(&listing) {
+                if let Some(writer) = &writer {
+                    writer.write(LastGood::now(Index(0), serde_json::json!(listing).to_string().into()));
+                }
+                self.publish(last.insert(listing));
+            }
         }
     }
 
-    #[test]
-    fn other_spellings_of_a_path_are_the_same_path() {
-        let rules = rules(
-            json!([{"SourceName": "a", "DestinationName": "web",
-                "Permissions": [{"Action": "deny", "HTTP": {"PathPrefix": "/admin"}}]}]),
-            Action::Allow,
-        );
-        for path in
-            ["/admin", "//admin", "/%61dmin", "/x/../admin/", "/x/%2e%2E/admin", "/./admin?x", "/%2561/../admin"]
-        {
-            check(&rules, "a", Request::get(path), Err(Refusal::Request));
-        }
-        for path in ["/", "/x/admin", "/admin/..", "/%", "/%zz/%C3%A9", "*"] {
-            check(&rules, "a", Request::get(path), Ok(()));
-        }
+    /// Consul and earlier releases do not state `default_intention_policy`, but decide by it.
+    async fn ask_default(&self) -> Result<Action, Error> {
+        let path =
+            format!("/v1/connect/intentions/check?source={UNNAMED_CALLER}&destination={}", escape(&self.service));
+        let options = ReadOptions { consistency: Consistency::Stale, ..ReadOptions::default() };
+        let response = self.api.read_raw(&path, &options).await?.success("asking for the default of intentions")?;
+        Ok(action(from_json::<serde_json::Value>(&response)?["Allowed"] == true))
     }
 
-    #[test]
-    fn a_permission_that_cannot_be_evaluated_allows_nothing() {
-        let row = |action: &str, more: Value| {
-            let mut permission = json!({"Action": action, "HTTP": {"PathPrefix": "/"}});
-            permission.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
-            json!([{"SourceName": "a", "DestinationName": "web", "Permissions": [permission]}])
-        };
-        for more in [json!({"JWT": {"Providers": []}}), json!({"HTTP": {"PathRegex": "("}})] {
-            check(&rules(row("allow", more.clone()), Action::Deny), "a", Request::get("/"), Err(Refusal::Default));
-            check(&rules(row("deny", more), Action::Allow), "a", Request::get("/"), Err(Refusal::Request));
+    fn publish(&self, listing: &Listing) {
+        self.state.send_replace(State { verdicts: Some(Verdicts::new(&listing.rows, listing.default)), error: None });
+    }
+
+    fn fail(&self, error: Error) {
+        warn!(error = chain(&error), "could not read the intentions; keeping the previous ones");
+        // Only those who wait for the first intentions are woken.
+        self.state.send_if_modified(|state| {
+            state.error = Some(error);
+            state.verdicts.is_none()
+        });
+    }
+
+    /// Applies the cache file if the registry fails or is late, but not if it refuses the token.
+    async fn use_cache(&self, store: Option<Store>) {
+        let Some(store) = store else { return };
+        let _ = tokio::time::timeout(CACHE_AFTER, self.state.subscribe().wait_for(|state| state.error.is_some())).await;
+        let cached = read_cache(store).await;
+        let is_decided =
+            |state: &State| state.verdicts.is_some() || state.error.as_ref().is_some_and(Error::is_refusal);
+        if is_decided(&self.state.borrow()) {
+            return;
+        }
+        match cached {
+            Ok(listing) => {
+                info!("read the intentions from the cache");
+                self.publish(&listing);
+            }
+            Err(error) => warn!(error = chain(&*error), "no intentions in the cache; waiting for the registry"),
         }
     }
 }

@@ -2,18 +2,27 @@
 //!
 //! A [`Mesh`] is the identity of a service: a certificate with its SPIFFE ID, which `credentials` keeps current without
 //! dropping a connection. Both sides present one, and `peer_verifier` checks the other side's: a caller verifies the
-//! name of the service that it calls, and a server asks the registry whether its intentions allow the caller. Works
+//! name of the service that it calls, and a server decides about the caller by its intentions (see [`guide`]). Works
 //! with every proxy that has a certificate of the same CA.
 
+#[doc = include_str!("../../docs/intentions.md")]
+pub mod guide {}
+
+mod accept;
+mod caller;
 mod credentials;
 mod identity;
 mod intentions;
 mod peer_verifier;
+mod prepare;
 mod renewal;
 mod settings;
 mod stream;
+mod verdict;
 
+pub use caller::{Admission, Caller};
 pub use credentials::Certificate;
 pub use identity::Mesh;
-pub use intentions::{Intentions, Refusal};
+pub use intentions::Intentions;
 pub use stream::MeshStream;
+pub use verdict::Refusal;

@@ -22,7 +22,7 @@ use crate::watch::last_good_file::{LastGood, Store};
 use crate::watch::{BlockingQuery, QueryLoop, Update, query_settings};
 
 /// How long a silent registry is waited for before the cache is used.
-const CACHE_AFTER: Duration = Duration::from_millis(500);
+pub(super) const CACHE_AFTER: Duration = Duration::from_millis(500);
 /// How long to wait before a registry without the kind `mesh` is asked again.
 const UNKNOWN_KIND_PAUSE: Duration = Duration::from_secs(60);
 
@@ -199,11 +199,7 @@ impl Follower {
         let Some(store) = self.stores[part as usize].clone() else { return };
         let mut progress = self.progress.subscribe();
         let _ = tokio::time::timeout(CACHE_AFTER, progress.wait_for(|all| all[part as usize].error.is_some())).await;
-        let read = move || {
-            let file = store.load_private()?.ok_or_else(|| format!("{} does not exist", store.path().display()))?;
-            Ok::<Option<T>, Cause>(serde_json::from_slice(&file.body)?)
-        };
-        let value = tokio::task::spawn_blocking(read).await.unwrap_or_else(|error| Err(error.into()));
+        let value = read_cache::<Option<T>>(store).await;
         if progress.borrow()[part as usize].is_current {
             return;
         }
@@ -214,6 +210,15 @@ impl Follower {
         }
         self.progress.send_modify(|all| all[part as usize].cached = Some(applied));
     }
+}
+
+/// Reads a cache file that only this user can have written.
+pub(super) async fn read_cache<T: DeserializeOwned + Send + 'static>(store: Store) -> Result<T, Cause> {
+    let read = move || {
+        let file = store.load_private()?.ok_or_else(|| format!("{} does not exist", store.path().display()))?;
+        Ok(serde_json::from_slice(&file.body)?)
+    };
+    tokio::task::spawn_blocking(read).await?
 }
 
 /// Consul has the kind `mesh` since 1.10.

@@ -7,6 +7,7 @@ use std::io;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
+use callboard_proto::enforce::IncomingHttp;
 use rustls::client::Resumption;
 use rustls::crypto::{CryptoProvider, ring};
 use rustls::server::NoServerSessionStorage;
@@ -26,6 +27,7 @@ use crate::error::Cause;
 pub(super) struct Settings {
     pub(super) credentials: Arc<Credentials>,
     entry: ArcSwap<Value>,
+    incoming_http: ArcSwap<IncomingHttp>,
 }
 
 impl Settings {
@@ -34,23 +36,28 @@ impl Settings {
         self.entry.load_full()
     }
 
+    pub(super) fn incoming_http(&self) -> IncomingHttp {
+        **self.incoming_http.load()
+    }
+
     pub(super) fn set_entry(&self, entry: Option<&Value>) -> Result<(), Cause> {
         if entry.is_some_and(|entry| entry["Kind"] != "mesh") {
             return Err("not a config entry of kind mesh".into());
         }
+        self.incoming_http.store(Arc::new(IncomingHttp::stored(entry.and_then(|entry| entry.get("HTTP")))));
         self.entry.store(Arc::new(entry.cloned().unwrap_or_default()));
         Ok(())
     }
 
     /// Performs the handshake with a caller.
-    pub(super) async fn accept(&self, stream: TcpStream) -> io::Result<TlsStream<TcpStream>> {
+    pub(super) async fn accept(&self, stream: TcpStream, protocols: &[&str]) -> io::Result<TlsStream<TcpStream>> {
         let (provider, versions) = self.allowed("Incoming")?;
         let builder = ServerConfig::builder_with_provider(provider).with_protocol_versions(&versions);
         let mut config = builder
             .map_err(io::Error::other)?
             .with_client_cert_verifier(self.verifier(None))
             .with_cert_resolver(Arc::clone(&self.credentials) as _);
-        config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+        config.alpn_protocols = protocols.iter().map(|name| name.as_bytes().to_vec()).collect();
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
         TlsAcceptor::from(Arc::new(config)).accept(stream).await
@@ -78,16 +85,16 @@ impl Settings {
     /// Returns the cipher suites and versions of a direction. A block that cannot be met allows no connection.
     fn allowed(&self, direction: &str) -> io::Result<(Arc<CryptoProvider>, Vec<&'static SupportedProtocolVersion>)> {
         let entry = self.entry();
-        let block = &entry["TLS"][direction];
+        let block = field(&entry["TLS"], direction);
         let unmet = || {
             io::Error::other(format!(
                 "TLS.{direction} of the mesh config entry is {block}; supported are TLSv1_3, and TLSv1_2 with ECDHE and \
                  AES-GCM or ChaCha20"
             ))
         };
-        let min = minor_version(&block["TLSMinVersion"], 2).ok_or_else(unmet)?;
-        let max = minor_version(&block["TLSMaxVersion"], 3).ok_or_else(unmet)?;
-        let names = match &block["CipherSuites"] {
+        let min = minor_version(field(block, "TLSMinVersion"), 2).ok_or_else(unmet)?;
+        let max = minor_version(field(block, "TLSMaxVersion"), 3).ok_or_else(unmet)?;
+        let names = match field(block, "CipherSuites") {
             Value::Null => &[][..],
             names => names.as_array().ok_or_else(unmet)?,
         };
@@ -104,6 +111,12 @@ impl Settings {
         versions.retain(|version| provider.cipher_suites.iter().any(|suite| suite.version() == *version));
         if versions.is_empty() { Err(unmet()) } else { Ok((Arc::new(provider), versions)) }
     }
+}
+
+/// Returns a field, or null. The registry stores the block as it was written, also in snake case.
+fn field<'a>(block: &'a Value, name: &str) -> &'a Value {
+    let mut fields = block.as_object().into_iter().flatten();
+    fields.find(|(key, _)| key.replace('_', "").eq_ignore_ascii_case(name)).map_or(&Value::Null, |(_, value)| value)
 }
 
 /// Returns the `x` of TLS 1.x; none for an unknown name.

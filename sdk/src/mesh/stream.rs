@@ -7,20 +7,48 @@ use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::server::TlsStream;
+use tokio_util::sync::{CancellationToken, DropGuard, WaitForCancellationFutureOwned};
 
-/// An accepted connection, whose caller is authenticated.
+use super::caller::Caller;
+
+/// An accepted connection, whose caller is authenticated. Reads and writes fail with
+/// [`PermissionDenied`](io::ErrorKind::PermissionDenied) once a changed intention denies what was admitted on it.
 #[derive(Debug)]
 pub struct MeshStream {
-    pub(super) stream: Box<TlsStream<TcpStream>>,
-    pub(super) caller: String,
-    /// The SPIFFE ID of the caller.
-    pub(super) uri: String,
+    stream: Box<TlsStream<TcpStream>>,
+    caller: Caller,
+    // One for each direction, because two tasks may wait.
+    read_denied: Denied,
+    write_denied: Denied,
+    _closed: DropGuard,
+}
+
+type Denied = Pin<Box<WaitForCancellationFutureOwned>>;
+
+fn unless(denied: &mut Denied, cx: &mut Context<'_>) -> io::Result<()> {
+    match denied.as_mut().poll(cx) {
+        Poll::Pending => Ok(()),
+        Poll::Ready(()) => {
+            Err(io::Error::new(io::ErrorKind::PermissionDenied, "the intentions no longer allow the call"))
+        }
+    }
 }
 
 impl MeshStream {
+    pub(super) fn new(stream: TlsStream<TcpStream>, caller: Caller, closed: CancellationToken) -> Self {
+        let [read_denied, write_denied] = [(); 2].map(|()| Box::pin(closed.clone().cancelled_owned()));
+        Self { stream: Box::new(stream), caller, read_denied, write_denied, _closed: closed.drop_guard() }
+    }
+
     /// Returns the name of the calling service.
     #[must_use]
     pub fn caller(&self) -> &str {
+        self.caller.service()
+    }
+
+    /// Returns the calling service, which also [admits](Caller::admit) the requests of this connection.
+    #[must_use]
+    pub fn peer(&self) -> &Caller {
         &self.caller
     }
 
@@ -32,21 +60,25 @@ impl MeshStream {
 }
 
 impl AsyncRead for MeshStream {
-    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.get_mut().stream).poll_read(cx, buf)
+    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        unless(&mut self.read_denied, cx)?;
+        Pin::new(&mut self.stream).poll_read(cx, buf)
     }
 }
 
 impl AsyncWrite for MeshStream {
-    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.get_mut().stream).poll_write(cx, bytes)
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        unless(&mut self.write_denied, cx)?;
+        Pin::new(&mut self.stream).poll_write(cx, bytes)
     }
 
-    fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.get_mut().stream).poll_flush(cx)
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        unless(&mut self.write_denied, cx)?;
+        Pin::new(&mut self.stream).poll_flush(cx)
     }
 
-    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.get_mut().stream).poll_shutdown(cx)
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        unless(&mut self.write_denied, cx)?;
+        Pin::new(&mut self.stream).poll_shutdown(cx)
     }
 }

@@ -144,15 +144,15 @@ impl OnHeader {
     /// A repeated header is the list of its values (RFC 9110, section 5.3). As in Envoy, a condition on the value needs the
     /// header to be there, also when it is inverted.
     fn matches(&self, headers: &HeaderMap) -> bool {
-        let mut values = headers.get_all(&self.name).iter().filter_map(|value| value.to_str().ok());
+        let mut values = headers.get_all(&self.name).iter().map(|value| String::from_utf8_lossy(value.as_bytes()));
         let text = match (values.next(), values.next()) {
             (None, _) => return self.invert && matches!(self.condition, Condition::Present),
-            (Some(only), None) => Cow::Borrowed(only),
+            (Some(only), None) => only,
             (Some(first), Some(second)) => {
                 let mut all = format!("{first},{second}");
                 for value in values {
                     all.push(',');
-                    all.push_str(value);
+                    all.push_str(&value);
                 }
                 Cow::Owned(all)
             }

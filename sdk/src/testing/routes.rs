@@ -20,7 +20,7 @@ use http::Method;
 use super::request::{Call, Reply};
 use super::rows::Row;
 use super::state::{NODE, State};
-use super::store_routes;
+use super::{mesh_routes, store_routes};
 
 /// Handles a request.
 pub(super) fn answer(state: &mut State, call: &Call<'_>) -> Reply {
@@ -28,6 +28,9 @@ pub(super) fn answer(state: &mut State, call: &Call<'_>) -> Reply {
     if *call.method == Method::OPTIONS && call.path == "/v1/openapi.json" {
         // By this route, clients recognize a control node that understands more than Consul's fields.
         return Reply::text(200, "");
+    }
+    if let Some(reply) = mesh_routes::answer(state, call) {
+        return reply;
     }
     if call.path.starts_with("/v1/agent/") {
         return if put { agent_write(state, call) } else { agent_read(state, call) };

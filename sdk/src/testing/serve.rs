@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
-use callboard_proto::api::meta::{INDEX, KNOWN_LEADER, LAST_CONTACT};
+use callboard_proto::api::meta::{DEFAULT_INTENTION_POLICY, INDEX, KNOWN_LEADER, LAST_CONTACT};
 use callboard_proto::api::query::{Consistency, Params, ReadOptions};
 use callboard_proto::index::{WAIT_DEFAULT, WAIT_MAX};
 use http::request::Parts;
@@ -119,6 +119,7 @@ fn response(reply: &Reply, faults: &ActiveFaults) -> Result<Response<Truncatable
         let headers = response.headers_mut();
         headers.insert(INDEX, index.into());
         headers.insert(KNOWN_LEADER, HeaderValue::from_static(if faults.leaderless { "false" } else { "true" }));
+        headers.insert(DEFAULT_INTENTION_POLICY, HeaderValue::from_static("allow"));
         headers.insert(LAST_CONTACT, HeaderValue::from_static("0"));
     }
     Ok(response)

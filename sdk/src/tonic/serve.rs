@@ -5,7 +5,7 @@ use std::convert::Infallible;
 use axum::extract::ConnectInfo;
 use axum::serve::Listener;
 use bytes::Bytes;
-use futures_util::{TryFutureExt, stream};
+use futures_util::{FutureExt, Stream, TryFutureExt, stream};
 use http::{Request, Response};
 use tokio::net::TcpListener;
 use tonic::body::Body;
@@ -16,7 +16,7 @@ use tower::util::MapRequestLayer;
 use tower_layer::Layer;
 use tower_service::Service;
 
-use crate::axum::Serve;
+use crate::axum::{Acceptor, Serve};
 use crate::error::Cause;
 
 /// Describes a gRPC server that registers, reports its load and drains as one of [`crate::axum::serve`] does.
@@ -43,7 +43,7 @@ pub fn serve(listener: TcpListener, routes: Routes) -> Serve {
 
 /// Describes a server as [`serve`] does, with the settings and layers of tonic's builder. As always with a listener of
 /// the application, tonic ignores its TCP options; `TCP_NODELAY` is set. [`Serve::probes`] over HTTP/1.1 need
-/// `accept_http1`.
+/// `accept_http1`. In the mesh, the builder's layers see a request before the intentions decide about it.
 pub fn serve_with<L, S, B>(listener: TcpListener, routes: Routes, server: Server<L>) -> Serve
 where
     L: Layer<Routes, Service = S> + Send + Sync + 'static,
@@ -52,12 +52,20 @@ where
 {
     let router = routes.into_axum_router().layer(MapRequestLayer::new(add_connect_info));
     Serve::new(listener, router, |acceptor, router, stop| {
-        let incoming = stream::unfold(acceptor, |mut acceptor| async move {
-            Some((Ok::<_, Infallible>(acceptor.accept().await.0), acceptor))
-        });
-        let routes = Routes::from(router).prepare();
-        server.serve_with_incoming_shutdown(routes, incoming, stop.cancelled_owned()).err_into()
+        let (routes, stop) = (Routes::from(router).prepare(), stop.cancelled_owned());
+        match acceptor {
+            Acceptor::Plain(listener) => server.serve_with_incoming_shutdown(routes, incoming(listener), stop).boxed(),
+            #[cfg(feature = "tls")]
+            Acceptor::Mesh(listener) => {
+                server.serve_with_incoming_shutdown(super::mesh::enforced(routes), incoming(listener), stop).boxed()
+            }
+        }
+        .err_into()
     })
+}
+
+fn incoming<L: Listener>(listener: L) -> impl Stream<Item = Result<L::Io, Infallible>> {
+    stream::unfold(listener, |mut listener| async move { Some((Ok(listener.accept().await.0), listener)) })
 }
 
 /// Gives the caller's address to axum handlers among the routes.

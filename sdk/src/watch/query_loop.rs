@@ -22,6 +22,9 @@ use crate::registry::{Api, ApiResponse, RegistryHandle, decode, response_meta};
 
 /// How long to wait after the registry refused a query: the reason rarely disappears without a change by an operator.
 const REFUSED_PAUSE: Duration = Duration::from_secs(30);
+/// Stands for the headers of a response that has no index.
+const WITHOUT_INDEX: ReadMeta =
+    ReadMeta { index: Index::ZERO, known_leader: true, last_contact: Duration::ZERO, consistency: None };
 
 /// The result of one query.
 #[derive(Debug)]
@@ -48,6 +51,8 @@ pub(crate) struct QueryLoop<T> {
     read: ReadResponse<T>,
     // For config entries: returns the index of a value's last change.
     modified: Option<fn(&T) -> Index>,
+    // The pause after a response without an index, if such responses are accepted.
+    poll: Option<Duration>,
 }
 
 impl QueryLoop<serde_json::Value> {
@@ -77,6 +82,7 @@ impl<T> QueryLoop<T> {
             has_value: false,
             read: Box::new(read),
             modified: None,
+            poll: None,
         }
     }
 
@@ -96,13 +102,34 @@ impl<T> QueryLoop<T> {
         Self::new(registry, path, query, |response| from_json::<Vec<T>>(response).map(|rows| rows.into_iter().next()))
     }
 
+    /// For values that can change without their index: every response is an update, and one without an index is requested
+    /// again after `pause`.
+    #[cfg(feature = "tls")]
+    pub(crate) fn polling(self, pause: Duration) -> Self {
+        Self { poll: Some(pause), ..self }
+    }
+
+    /// Counts the last response as a failure, so that it is requested again.
+    #[cfg(feature = "tls")]
+    pub(crate) fn retry(&mut self) {
+        if let Step::Retry(after) = self.query.reply(Reply::Failed, self.has_value, fastrand::u32(..)) {
+            self.resume = Instant::now() + after;
+        }
+    }
+
     /// Sends the query and returns its result. Queries that only confirm a response with the leader are sent as part of
     /// the same call.
     pub(crate) async fn next(&mut self) -> Update<Option<T>> {
         loop {
             tokio::time::sleep_until(self.resume).await;
             tokio::time::sleep_until(self.rate.take(Instant::now())).await;
-            let response = self.send().await;
+            let response = match (self.send().await, self.poll) {
+                (Ok((value, meta)), Some(pause)) if meta == WITHOUT_INDEX => {
+                    self.resume = Instant::now() + pause;
+                    return Update::Changed(value);
+                }
+                (response, _) => response,
+            };
             let reply = match &response {
                 Ok((value, meta)) => Reply::Rows { meta: *meta, empty: value.is_none(), suspicious: false },
                 Err(error) => Reply::from_error(error),
@@ -112,6 +139,7 @@ impl<T> QueryLoop<T> {
                     self.has_value = value.is_some();
                     return Update::Changed(value);
                 }
+                (Step::Unchanged, Ok((value, _))) if self.poll.is_some() => return Update::Changed(value),
                 (Step::Unchanged, _) => return Update::Unchanged,
                 // No update is withheld here: the leader's response counts.
                 (Step::Confirm | Step::Doubt, _) => {}
@@ -144,7 +172,8 @@ impl<T> QueryLoop<T> {
         // A 404 with an index means that there is no value; without an index the query itself is wrong.
         let absent = response.status == StatusCode::NOT_FOUND && response.header(meta::INDEX).is_some();
         let response = if absent { response } else { response.success(&doing)? };
-        let meta = response_meta(&doing, &response)?;
+        let is_polled = self.poll.is_some() && response.header(meta::INDEX).is_none();
+        let meta = if is_polled { WITHOUT_INDEX } else { response_meta(&doing, &response)? };
         Ok((if absent { None } else { (self.read)(&response)? }, meta))
     }
 }

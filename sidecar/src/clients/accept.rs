@@ -111,7 +111,7 @@ impl ListenerTarget {
     fn raw(&self) -> Option<Arc<WorkerUpstream>> {
         let local = match self {
             ListenerTarget::Upstream(local) => Arc::clone(&local.read()),
-            ListenerTarget::Inbound(inbound) => inbound.without_guard()?,
+            ListenerTarget::Inbound(inbound) => inbound.without_mesh()?,
             ListenerTarget::Outbound(_) | ListenerTarget::MeshTcp(..) => return None,
         };
         local.upstream.detects_tcp().then_some(local)
@@ -297,7 +297,7 @@ impl Worker {
             }
             _ => ClientStream::Plain(socket),
         };
-        let caller = socket.caller().map(Arc::from);
+        let caller = socket.caller().cloned();
         let state = self.connections.add(ConnectionKind::Http1);
         let detected = {
             let mut detecting = pin!(ClientIo::detect(socket, Arc::clone(&state)));
@@ -422,7 +422,10 @@ async fn answer(
             forward_http::forward(&local, &client, request, &report).await
         }
         (ListenerTarget::Outbound(_), Ok(local)) => outbound::call(&local, &client, request, &report).await,
-        (ListenerTarget::Inbound(inbound), Ok(_)) => inbound.call(&client, request, &mut report).await,
+        (ListenerTarget::Inbound(inbound), Ok(_)) => match &client.caller {
+            Some(caller) => Box::pin(inbound.call_from(caller, &client, request, &mut report)).await,
+            None => inbound.call(&client, request, &mut report).await,
+        },
     };
     if is_http1 && client.worker.draining.load(Relaxed) && !response.headers().contains_key(CONNECTION) {
         // hyper closes the connection after this header, and the client does not reuse it.

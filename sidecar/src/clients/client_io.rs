@@ -11,7 +11,7 @@ use std::task::{Context, Poll, ready};
 
 use bytes::{Buf, Bytes, BytesMut};
 use callboard::http::poll_write_joined;
-use callboard::mesh::MeshStream;
+use callboard::mesh::{Caller, MeshStream};
 use hyper::rt::{Read, ReadBufCursor, Write};
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
@@ -44,11 +44,11 @@ pub(crate) enum ClientStream {
 }
 
 impl ClientStream {
-    /// Returns the name of the calling service, if its certificate was verified.
-    pub(crate) fn caller(&self) -> Option<&str> {
+    /// Returns the calling service, if its certificate was verified.
+    pub(crate) fn caller(&self) -> Option<&Caller> {
         match self {
             ClientStream::Plain(_) => None,
-            ClientStream::Mesh(stream) => Some(stream.caller()),
+            ClientStream::Mesh(stream) => Some(stream.peer()),
         }
     }
 

@@ -6,6 +6,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
+use callboard::mesh::Admission;
 use futures_util::FutureExt as _;
 use http::Response;
 use http_body::{Body as _, Frame, SizeHint};
@@ -35,6 +36,7 @@ struct Parts {
     /// The outcome of a failure that the sidecar itself reports.
     outcome: Option<CallOutcome>,
     report: Option<Box<Report>>,
+    admission: Option<Admission>,
 }
 
 enum Kind {
@@ -51,7 +53,15 @@ enum Kind {
 
 impl ResponseBody {
     fn new(kind: Kind) -> ResponseBody {
-        ResponseBody(Box::new(Parts { kind, held: None, busy: None, paced: false, outcome: None, report: None }))
+        ResponseBody(Box::new(Parts {
+            kind,
+            held: None,
+            busy: None,
+            paced: false,
+            outcome: None,
+            report: None,
+            admission: None,
+        }))
     }
 
     /// A text; an empty one has no frame.
@@ -72,6 +82,11 @@ impl ResponseBody {
     /// States the outcome of a failure that the sidecar itself reports.
     pub(super) fn set_outcome(&mut self, outcome: CallOutcome) {
         self.0.outcome = Some(outcome);
+    }
+
+    /// Makes the body fail when its request is denied.
+    pub(crate) fn end_with(&mut self, admission: Admission) {
+        self.0.admission = Some(admission);
     }
 
     /// Hands the report of a request to the body of its response, which completes it.
@@ -115,6 +130,12 @@ impl http_body::Body for ResponseBody {
         let this = &mut *self.0;
         if let Some(held) = this.held.take() {
             return Poll::Ready(Some(held));
+        }
+        if let Some(Poll::Ready(refusal)) = this.admission.as_mut().map(|admission| admission.poll_unpin(cx)) {
+            if let Some(report) = &mut this.report {
+                report.broke(Failure::Denied, refusal.to_string());
+            }
+            return Poll::Ready(Some(Err(refusal.into())));
         }
         if this.paced && this.busy.as_ref().is_some_and(RequestGuard::is_blocked) {
             return Poll::Pending;

@@ -62,7 +62,7 @@ impl Client {
     ) -> io::Result<Client> {
         // The inbound port is a TCP port.
         let Socket::Tcp(socket) = socket else { return Err(io::ErrorKind::Unsupported.into()) };
-        let stream = mesh.accept(socket).await.map_err(|error| {
+        let stream = mesh.accept_with_alpn(socket, &[]).await.map_err(|error| {
             local.counters().failed(Failure::Denied);
             tracing::warn!(error = &error as &dyn std::error::Error, "refused a caller");
             io::Error::other(error)

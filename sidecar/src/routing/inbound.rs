@@ -12,11 +12,10 @@ use std::sync::atomic::Ordering::Relaxed;
 use callboard::call::Undelivered;
 use callboard::endpoint::Load;
 use callboard::load::{self, BOUND_HEADER, LoadReporter};
-use callboard::mesh::{Intentions, Mesh};
+use callboard::mesh::{Caller, Mesh, Refusal};
 use callboard::rate_limit::RateLimiter;
-use callboard::route::CallView;
 use http::header::RETRY_AFTER;
-use http::{HeaderValue, Request, Response};
+use http::{HeaderValue, Request, Response, StatusCode};
 
 use crate::clients::client_io::ClientStream;
 use crate::config::ServiceConfig;
@@ -38,16 +37,9 @@ pub(crate) struct Inbound {
     /// Shared by all workers.
     reporter: LoadReporter,
     requests_max: u32,
-    guard: Option<Guard>,
+    mesh: Option<Mesh>,
     /// Shared by all workers; none without a registry.
     limiter: Option<RateLimiter>,
-}
-
-/// Identifies callers, and decides about their requests.
-#[derive(Clone)]
-pub(crate) struct Guard {
-    pub(crate) mesh: Mesh,
-    pub(crate) intentions: Intentions,
 }
 
 /// Follows the rate limits of the application, if there is a registry.
@@ -69,10 +61,10 @@ impl Inbound {
         application: Arc<WorkerUpstream>,
         reporter: LoadReporter,
         requests_max: u32,
-        guard: Option<Guard>,
+        mesh: Option<Mesh>,
         limiter: Option<RateLimiter>,
     ) -> Inbound {
-        Inbound { application, reporter, requests_max, guard, limiter }
+        Inbound { application, reporter, requests_max, mesh, limiter }
     }
 
     /// Returns the application.
@@ -81,19 +73,50 @@ impl Inbound {
     }
 
     /// Returns the application, unless callers need a certificate.
-    pub(crate) fn without_guard(&self) -> Option<Arc<WorkerUpstream>> {
-        self.guard.is_none().then(|| Arc::clone(&self.application))
+    pub(crate) fn without_mesh(&self) -> Option<Arc<WorkerUpstream>> {
+        self.mesh.is_none().then(|| Arc::clone(&self.application))
     }
 
     /// Verifies a caller, if callers need a certificate. A refused caller is disconnected.
     pub(crate) async fn admit(&self, socket: Socket) -> io::Result<ClientStream> {
-        let Some(Guard { mesh, .. }) = &self.guard else { return Ok(ClientStream::Plain(socket)) };
+        let Some(mesh) = &self.mesh else { return Ok(ClientStream::Plain(socket)) };
         // The port is a TCP port.
         let Socket::Tcp(socket) = socket else { return Err(io::ErrorKind::Unsupported.into()) };
         mesh.authenticate(socket).await.map(ClientStream::Mesh).map_err(|error| {
             tracing::warn!(error = &error as &dyn std::error::Error, "refused a caller");
             io::Error::other(error)
         })
+    }
+
+    /// Handles one request of a caller with a certificate, for as long as the intentions allow it.
+    pub(crate) async fn call_from(
+        &self,
+        caller: &Caller,
+        client: &Client,
+        mut request: Box<Request<RequestBody>>,
+        report: &mut Report,
+    ) -> Response<ResponseBody> {
+        let form = AnswerForm::of(request.headers());
+        let mut admission = match caller.admit(&mut request) {
+            Ok(admission) => admission,
+            Err(refusal) => return self.deny(caller, refusal, form),
+        };
+        let mut response = tokio::select! {
+            response = self.call(client, request, report) => response,
+            refusal = &mut admission => return self.deny(caller, refusal, form),
+        };
+        match response.status() {
+            StatusCode::SWITCHING_PROTOCOLS => admission.keep_with_connection(),
+            _ => response.body_mut().end_with(admission),
+        }
+        response
+    }
+
+    fn deny(&self, caller: &Caller, refusal: Refusal, form: AnswerForm) -> Response<ResponseBody> {
+        let label = &self.application.upstream.label;
+        let (caller, service) = (caller.service(), label.strip_prefix(PREFIX).unwrap_or(label));
+        let failure = if refusal == Refusal::Malformed { Failure::BadRequest } else { Failure::Denied };
+        self.answer(failure, form, format_args!("{caller} calling {service}: {refusal}"))
     }
 
     /// Handles one request.
@@ -103,15 +126,6 @@ impl Inbound {
         request: Box<Request<RequestBody>>,
         report: &mut Report,
     ) -> Response<ResponseBody> {
-        if let Some(guard) = &self.guard {
-            let caller = client.caller.as_deref().unwrap_or_default();
-            if let Err(refusal) = guard.intentions.check(caller, &CallView::of(&request)) {
-                let label = &self.application.upstream.label;
-                let service = label.strip_prefix(PREFIX).unwrap_or(label);
-                let text = format_args!("{caller} calling {service}: {refusal}");
-                return self.answer(Failure::Denied, AnswerForm::of(request.headers()), text);
-            }
-        }
         if client.worker.application_ending.load(Relaxed) {
             return self.refuse_closing(AnswerForm::of(request.headers()));
         }

@@ -33,7 +33,7 @@ use crate::ports::handover::{Predecessor, Successor};
 use crate::ports::inherited::Inherited;
 use crate::ports::socket::{BoundSocket, Listener};
 use crate::ports::upstream_ports::Ports;
-use crate::routing::inbound::{Guard, Inbound, rate_limiter};
+use crate::routing::inbound::{Inbound, rate_limiter};
 use crate::routing::outbound::Outbound;
 use crate::telemetry::access_log::AccessLog;
 use crate::telemetry::ejection_log;
@@ -384,26 +384,23 @@ async fn open_inbound(
     let (Some(inbound), Some(service), Some(address)) = (&config.inbound, &config.service, address) else {
         return Ok(None);
     };
-    let guard = match mesh.filter(|_| inbound.mesh) {
-        None => None,
-        Some(mesh) => {
-            let intentions = mesh.intentions().await.map_err(Error::Mesh)?;
-            Some(Guard { mesh, intentions })
-        }
-    };
+    let mesh = mesh.filter(|_| inbound.mesh);
+    if let Some(mesh) = &mesh {
+        mesh.intentions().await.map_err(Error::Mesh)?;
+    }
     let reporter = LoadReporter::new();
     let limiter = rate_limiter(directory, service).map_err(Error::Client)?;
     let locals = directory.application(service, inbound).map_err(Error::Client)?;
     let target = |local| match inbound.protocol {
-        Protocol::Tcp => match &guard {
-            Some(guard) => ListenerTarget::MeshTcp(local, guard.mesh.clone()),
+        Protocol::Tcp => match &mesh {
+            Some(mesh) => ListenerTarget::MeshTcp(local, mesh.clone()),
             None => ListenerTarget::Upstream(Arc::new(RwLock::new(local))),
         },
         _ => ListenerTarget::Inbound(Inbound::new(
             local,
             reporter.clone(),
             inbound.requests_max,
-            guard.clone(),
+            mesh.clone(),
             limiter.clone(),
         )),
     };

@@ -58,7 +58,8 @@ impl Report {
         subject: impl FnOnce() -> Subject,
     ) -> Box<Report> {
         let log = &client.worker.log;
-        let log = log.is_on().then(|| (Arc::clone(log), Record::new(client.address, client.caller.clone(), subject())));
+        let caller = || client.caller.as_ref().map(|caller| caller.service().into());
+        let log = log.is_on().then(|| (Arc::clone(log), Record::new(client.address, caller(), subject())));
         Box::new(Report {
             service,
             log,

@@ -61,7 +61,7 @@ pub(crate) struct Client {
     /// The client's address.
     pub(crate) address: IpAddr,
     /// The calling service, if its certificate was verified.
-    pub(crate) caller: Option<Arc<str>>,
+    pub(crate) caller: Option<callboard::mesh::Caller>,
     /// The worker that serves it.
     pub(crate) worker: Arc<Worker>,
     /// The state of the connection.
