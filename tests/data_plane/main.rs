@@ -8,6 +8,7 @@
 //! | `local_application`, `rate_limits` | checks, signals and rate limits of the application beside a sidecar |
 //! | `certificate_files` | TLS files that are replaced |
 //! | `upstreams` | the sidecar's upstreams: selection, rules, long connections, reloads |
+//! | `intentions` | the same verdicts from SDK, sidecar and Envoy; denials of open streams |
 //! | `matrix` | each way to call with each feature |
 //! | `mesh_calls` | how SDK, sidecar, Envoy, Traefik and Consul's proxy find and call each other in the mesh |
 //! | `failover` | both with three servers whose leader is killed |
@@ -21,6 +22,7 @@ mod cold_start;
 mod contract;
 mod examples;
 mod failover;
+mod intentions;
 mod local_application;
 mod matrix;
 mod mesh_calls;

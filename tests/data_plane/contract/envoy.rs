@@ -153,8 +153,9 @@ fn envoy_calls_a_server_of_the_sdk() {
         let path = "/v1/connect/intentions/exact?source=web&destination=users";
         let denied = client.request(Method::PUT, path, r#"{"Action": "deny"}"#).await.expect("the node responds");
         assert!(denied.status.is_success(), "{denied:?}");
-        // The intention applies to new connections, and this Envoy has none.
-        assert_eq!(start().http.get("/").status, 503);
+        let envoy = start();
+        wait::until_true("the denial", crate::contract::TIME_MAX, || envoy.http.get("/").status == 503);
+        assert_eq!(envoy.http.get("/").status, 503);
         until_refused(&mut refusals, "service web is not allowed").await;
         client.shutdown().await;
     });

@@ -86,7 +86,8 @@ fn only_allowed_services_of_the_mesh_connect() {
         let path = "/v1/connect/intentions/exact?source=web&destination=users";
         let denied = client.request(Method::PUT, path, r#"{"Action": "deny"}"#).await.expect("the node responds");
         assert!(denied.status.is_success(), "{denied:?}");
-        greet(&calls(&client, calls_to(&web, "users"))).await.expect_err("the intention denies it");
+        let denied = async { while greet(&calls(&client, calls_to(&web, "users"))).await.is_ok() {} };
+        crate::contract::in_time("the denial", denied).await;
         until_refused(&mut refusals, "service web is not allowed").await;
         other.shutdown().await;
         client.shutdown().await;

@@ -53,7 +53,7 @@ fn the_tls_block_of_the_mesh_entry_is_enforced() {
         (&long, &only("AES_128_CBC_SHA"), Some("TLS.Outgoing of the mesh config entry")),
         (&json!({}), &json!({}), None),
     ] {
-        node.http.put_json("/v1/config", &json!({"Kind": "mesh", "TLS": {"Incoming": incoming, "Outgoing": outgoing}}));
+        node.http.put_json("/v1/config", &json!({"Kind": "mesh", "TLS": {"incoming": incoming, "Outgoing": outgoing}}));
         match refusal {
             None => until_greeted(&incoming.to_string(), call),
             Some(text) => wait::until_true(text, LIMIT, || call().is_err_and(|error| error.to_string().contains(text))),

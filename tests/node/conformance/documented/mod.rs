@@ -139,21 +139,25 @@ impl Answers {
     }
 }
 
-/// The text of the source file that has a test with this name.
+/// The text of the source file that has a test with this name, and of the files that it includes.
 fn source_of(test: &str) -> Option<String> {
     let declares = |text: &str| {
         let before = text
             .split_once(&format!("fn {test}("))
             .map(|(before, _)| before.trim_end().trim_end_matches("async").trim_end());
         let before = before.and_then(|before| before.lines().rfind(|line| !line.contains("#[ignore")));
-        before.is_some_and(|before| before.ends_with("test]"))
+        before.is_some_and(|before| before.ends_with("test]") || before.starts_with("#[tokio::test("))
     };
     fn find(folder: &Path, declares: &dyn Fn(&str) -> bool) -> Option<String> {
         let entries = std::fs::read_dir(folder).ok()?.flatten().map(|entry| entry.path());
         entries.filter(|path| !path.ends_with("target")).find_map(|path| match path.is_dir() {
             true => find(&path, declares),
             false if path.extension().is_some_and(|extension| extension == "rs") => {
-                std::fs::read_to_string(&path).ok().filter(|text| declares(text))
+                let text = std::fs::read_to_string(&path).ok().filter(|text| declares(text))?;
+                let included = text.split("include_str!(\"").skip(1).filter_map(|rest| rest.split('"').next());
+                let included: String =
+                    included.filter_map(|name| std::fs::read_to_string(folder.join(name)).ok()).collect();
+                Some(text + &included)
             }
             false => None,
         })
