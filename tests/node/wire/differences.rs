@@ -41,6 +41,7 @@ pub(crate) fn of(table: &[(&'static str, &'static str, &'static str)]) -> Vec<Di
 }
 
 const TABLE: &[(&str, &str, &str)] = &[
+    ("GET /v1/connect/intentions/match", "header x-callboard-default-intention-policy", "an addition, for enforcers"),
     // Additions and changes in later versions.
     ("*", "Meta.consul-version", "1: the node's Meta has consul-version"),
     ("*", "NodeMeta.consul-version", "1: the node's Meta has consul-version"),
