@@ -219,8 +219,12 @@ impl CheckRequest {
 
     fn http_probe(&self) -> Result<HttpProbe, InvalidRequest> {
         let url = bounded("HTTP", &self.http, 8 * 1024)?;
-        let rest = url.strip_prefix("http://").or_else(|| url.strip_prefix("https://"));
-        if rest.is_none_or(|rest| rest.is_empty() || rest.starts_with('/')) || url.contains(char::is_whitespace) {
+        let rest =
+            url.split_once("://").filter(|(scheme, _)| matches!(&*scheme.to_ascii_lowercase(), "http" | "https"));
+        let host = rest.and_then(|(_, rest)| rest.split(['/', '?', '#']).next());
+        if host.is_none_or(|host| host.is_empty() || host.contains(char::is_whitespace))
+            || url.contains(char::is_control)
+        {
             return Err(invalid(format!("Invalid check: HTTP {:?} is not a http:// or https:// URL", clip(&url))));
         }
         let method = if self.method.is_empty() { "GET".to_owned() } else { self.method.to_ascii_uppercase() };

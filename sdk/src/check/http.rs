@@ -25,7 +25,9 @@ use super::redirect::REDIRECTS_MAX;
 use super::tls::Alpn;
 
 /// Maximum size of the response headers, in bytes.
-const HEAD_MAX: usize = 64 * 1024;
+const HEAD_MAX: usize = 1024 * 1024;
+/// Maximum number of response headers.
+const HEADERS_MAX: usize = 4096;
 
 pub(crate) async fn run(
     network: &Network,
@@ -70,7 +72,7 @@ enum Next {
 
 impl Hop {
     fn first(probe: &HttpProbe) -> Result<Hop, Fault> {
-        let uri: Uri = probe.url.parse().map_err(|error| Fault(format!("not a URL: {error}")))?;
+        let uri = redirect::parse(&probe.url).map_err(|error| Fault(format!("not a URL: {error}")))?;
         let method = Method::from_bytes(probe.method.as_bytes()).map_err(|error| Fault(error.to_string()))?;
         let mut headers = HeaderMap::new();
         for (name, value) in &probe.header {
@@ -108,6 +110,10 @@ impl Hop {
         let stream = open(network, &address, tls, Alpn::Http1, deadline).await?;
         let (mut sender, connection) = http1::Builder::new()
             .max_buf_size(HEAD_MAX)
+            .max_headers(HEADERS_MAX)
+            .allow_obsolete_multiline_headers_in_responses(true)
+            .allow_spaces_after_header_name_in_responses(true)
+            .ignore_invalid_headers_in_responses(true)
             .handshake::<_, Full<Bytes>>(TokioIo::new(stream))
             .await
             .map_err(|error| Fault(chain(&error)))?;
@@ -131,7 +137,7 @@ impl Hop {
     }
 
     fn request(&self, host: &str) -> Result<Request<Full<Bytes>>, Fault> {
-        let path = self.uri.path_and_query().map_or("/", |path| path.as_str());
+        let path = self.uri.path_and_query().map_or_else(|| "/".to_owned(), ToString::to_string);
         let mut request = Request::new(Full::new(self.body.clone()));
         *request.uri_mut() = path.parse().map_err(|error| Fault(format!("not a path: {error}")))?;
         request.method_mut().clone_from(&self.method);

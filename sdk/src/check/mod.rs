@@ -40,6 +40,7 @@ mod tls;
 #[doc(hidden)]
 pub mod ttl;
 mod udp;
+mod verifier;
 
 #[cfg(test)]
 mod probe_tests;

@@ -4,6 +4,7 @@
 //! headers are not sent to another host. Pure. Used by the HTTP probe.
 
 use http::{Method, StatusCode, Uri};
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
 /// Maximum number of redirects, as in Go's client.
 pub(crate) const REDIRECTS_MAX: usize = 10;
@@ -53,8 +54,16 @@ pub(crate) fn resolve(base: &Uri, location: &str) -> Option<Uri> {
         let query = query.map_or(String::new(), |query| format!("?{query}"));
         format!("{scheme}://{authority}{path}{query}")
     };
-    let uri: Uri = absolute.parse().ok()?;
+    let uri = parse(&absolute).ok()?;
     (matches!(uri.scheme_str(), Some("http" | "https")) && uri.host().is_some()).then_some(uri)
+}
+
+/// Parses a URL after escaping what a request line cannot contain, such as spaces.
+pub(crate) fn parse(url: &str) -> Result<Uri, http::uri::InvalidUri> {
+    const QUERY: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'<').add(b'>');
+    const PATH: &AsciiSet = &QUERY.add(b'`').add(b'{').add(b'}').add(b'|').add(b'^').add(b'\\');
+    let (path, query) = url.split_at(url.find('?').unwrap_or(url.len()));
+    format!("{}{}", utf8_percent_encode(path, PATH), utf8_percent_encode(query, QUERY)).parse()
 }
 
 fn has_scheme(location: &str) -> bool {
@@ -114,7 +123,7 @@ mod tests {
         check("/x?to=http://y", "http://a:81/x?to=http://y");
         check("mailto:a@b", "");
         check("ftp://a/b", "");
-        check("/with space", "");
+        check("/with space", "http://a:81/with%20space");
     }
 
     #[test]

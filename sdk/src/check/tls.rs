@@ -10,14 +10,14 @@ use callboard_proto::definition::Tls;
 use rustls::client::{ClientConfig, Resumption};
 use rustls::crypto::ring;
 use rustls::pki_types::{CertificateDer, ServerName};
-use rustls::{ConfigBuilder, RootCertStore, WantsVerifier};
 use tokio::net::TcpStream;
 use tokio::sync::OnceCell;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use super::fault::{Fault, words};
-use crate::net::{AnyCertificate, versions};
+use super::verifier::Verifier;
+use crate::net::versions;
 
 /// The protocol negotiated within TLS.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -85,12 +85,12 @@ impl TlsClients {
             .map_err(|_| Fault(format!("TLS: {name:?} is neither a DNS name nor an IP address")))?;
         let config = self.config(tls.skip_verify, alpn).await?;
         let wrapped = TlsConnector::from(config).connect(server, stream).await;
-        wrapped.map_err(|error| Fault(format!("TLS with {name}: {}", words(&error))))
+        wrapped.map_err(|error| Fault(format!("TLS with {name}: {}{}", words(&error), hint(&error))))
     }
 
     async fn config(&self, skip_verify: bool, alpn: Alpn) -> Result<Arc<ClientConfig>, Fault> {
         let configs = if skip_verify {
-            self.unverified.get_or_try_init(async || unverified().map(Configs::new)).await
+            self.unverified.get_or_try_init(async || client(Verifier::new(None)).map(Configs::new)).await
         } else {
             let roots = || self.roots.clone();
             let build = async || {
@@ -114,20 +114,24 @@ impl fmt::Debug for TlsClients {
     }
 }
 
-fn begin() -> Result<ConfigBuilder<ClientConfig, WantsVerifier>, Fault> {
-    versions(ring::default_provider()).map_err(|error| Fault(format!("TLS: {error}")))
+fn verified(mut roots: Vec<CertificateDer<'static>>) -> Result<ClientConfig, Fault> {
+    roots.extend(rustls_native_certs::load_native_certs().certs);
+    client(Verifier::new(Some(roots)))
 }
 
-fn verified(roots: Vec<CertificateDer<'static>>) -> Result<ClientConfig, Fault> {
-    let mut store = RootCertStore::empty();
-    // A certificate that cannot be read is not trusted; the handshake reports what is missing.
-    store.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-    store.add_parsable_certificates(roots);
-    Ok(begin()?.with_root_certificates(store).with_no_client_auth())
+fn client(verifier: Verifier) -> Result<ClientConfig, Fault> {
+    let builder = versions(ring::default_provider()).map_err(|error| Fault(format!("TLS: {error}")))?;
+    Ok(builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier)).with_no_client_auth())
 }
 
-fn unverified() -> Result<ClientConfig, Fault> {
-    // For checks with `TLSSkipVerify`. The handshake signature is still verified.
-    let verifier = Arc::new(AnyCertificate(ring::default_provider()));
-    Ok(begin()?.dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth())
+/// Says what a server must offer if it ended the handshake, because servers do not tell what they missed.
+fn hint(error: &std::io::Error) -> &'static str {
+    use rustls::AlertDescription::{HandshakeFailure, InsufficientSecurity, ProtocolVersion};
+    use rustls::Error::{AlertReceived, PeerIncompatible};
+    match error.get_ref().and_then(|error| error.downcast_ref()) {
+        None | Some(PeerIncompatible(_) | AlertReceived(HandshakeFailure | InsufficientSecurity | ProtocolVersion)) => {
+            "; the server must offer TLS 1.2 or 1.3 and an ECDHE cipher with AES-GCM or ChaCha20, without a P-521 key"
+        }
+        Some(_) => "",
+    }
 }

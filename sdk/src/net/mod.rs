@@ -46,8 +46,6 @@ pub use request_body::RequestBody;
 pub(crate) use resolver::Resolver;
 pub use small_write::poll_write_joined;
 pub(crate) use tasks::Tasks;
-#[cfg(feature = "check")]
-pub(crate) use tls::AnyCertificate;
 #[cfg(feature = "tls")]
 pub use tls::Tls;
 #[cfg(feature = "tls")]

@@ -113,7 +113,7 @@ pub fn certificate(
     authority: &Issued,
     now: OffsetDateTime,
 ) -> Result<Issued, rcgen::Error> {
-    let issuer = Issuer::from_ca_cert_pem(&authority.certificate, KeyPair::from_pem(&authority.key)?)?;
+    let issuer = Issuer::from_ca_cert_pem(&authority.certificate, super::signing_key::signing_key(&authority.key)?)?;
     let key = KeyPair::generate()?;
     let name = format!("{}.{}.{}", options.role.as_str(), options.datacenter, options.domain);
     let mut params = params(&name, options.days, now);

@@ -8,6 +8,7 @@ mod context;
 pub mod issue;
 mod load;
 mod settings;
+mod signing_key;
 #[cfg(test)]
 mod tests;
 mod verify;
@@ -15,4 +16,5 @@ mod watch;
 
 pub use context::{Reloaded, Tls};
 pub use settings::{Purpose, TlsError, TlsSettings, TlsVersion};
+pub use signing_key::signing_key;
 pub use watch::{reload_all, watch};

@@ -148,10 +148,10 @@ pub(super) fn provided_root(
     now: OffsetDateTime,
 ) -> Result<CaRoot, SignError> {
     let bad = |field: &'static str, reason: &str| SignError::Own { field, reason: reason.to_owned() };
-    let key = KeyPair::from_pem(own.key.reveal()).map_err(|_| {
+    let key = callboard_cluster::tls::signing_key(own.key.reveal()).map_err(|_| {
         bad(
             "PrivateKey",
-            "cannot be parsed; accepted: PKCS #8 in PEM (BEGIN PRIVATE KEY) with an EC, RSA or Ed25519 key",
+            "cannot be parsed; accepted: PKCS #8, SEC 1 or PKCS #1 in PEM, with a P-256, P-384, RSA or Ed25519 key",
         )
     })?;
     if own.certificate.is_empty() {

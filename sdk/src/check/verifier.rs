@@ -1,0 +1,137 @@
+//! Verifies the certificates of checked services, including home-made ones that Consul accepts and webpki does not:
+//! those of version 1, those marked as a CA, and those that have their host only as the common name.
+
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
+use rustls::crypto::{WebPkiSupportedAlgorithms, ring, verify_tls13_signature_with_raw_key};
+use rustls::pki_types::{CertificateDer, ServerName, SubjectPublicKeyInfoDer, UnixTime};
+use rustls::server::ParsedCertificate;
+use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
+use x509_parser::prelude::{FromDer as _, X509Certificate, X509Version};
+use x509_parser::public_key::PublicKey;
+
+#[derive(Debug)]
+pub(super) struct Verifier {
+    roots: Option<Vec<CertificateDer<'static>>>,
+    store: RootCertStore,
+    algorithms: WebPkiSupportedAlgorithms,
+}
+
+impl Verifier {
+    /// Without roots, any certificate is accepted for which the server holds the key.
+    pub(super) fn new(roots: Option<Vec<CertificateDer<'static>>>) -> Verifier {
+        let mut store = RootCertStore::empty();
+        // A certificate that cannot be read is not trusted; the handshake reports what is missing.
+        store.add_parsable_certificates(roots.iter().flatten().cloned());
+        Verifier { roots, store, algorithms: ring::default_provider().signature_verification_algorithms }
+    }
+}
+
+impl ServerCertVerifier for Verifier {
+    fn verify_server_cert(
+        &self,
+        der: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        name: &ServerName<'_>,
+        _ocsp_response: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        let Some(roots) = &self.roots else { return Ok(ServerCertVerified::assertion()) };
+        let leaf = parse(der)?;
+        // webpki refuses unknown critical extensions when it parses.
+        let is_old = leaf.version() == X509Version::V1 && leaf.extensions().is_empty();
+        let modern = if is_old { None } else { Some(ParsedCertificate::try_from(der)?) };
+        match &modern {
+            _ if roots.contains(der) => check_use(&leaf, now)?,
+            Some(modern) if !leaf.is_ca() => {
+                verify_server_cert_signed_by_trust_anchor(
+                    modern,
+                    &self.store,
+                    intermediates,
+                    now,
+                    self.algorithms.all,
+                )?;
+            }
+            _ if is_issued_by_root(&leaf, roots) => check_use(&leaf, now)?,
+            _ => return Err(CertificateError::UnknownIssuer.into()),
+        }
+        // Name constraints do not cover the common name, so it counts only where there can be none.
+        if !(has_only_common_name(&leaf, name) && (roots.contains(der) || is_issued_by_root(&leaf, roots))) {
+            verify_server_name(&modern.ok_or(CertificateError::NotValidForName)?, name)?;
+        }
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        der: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        let key = public_key(der)?;
+        let key = webpki::RawPublicKeyEntity::try_from(&key).map_err(|_| CertificateError::BadEncoding)?;
+        // In TLS 1.2 a scheme does not name the curve, so it stands for several algorithms.
+        let schemes = self.algorithms.mapping.iter().filter(|(scheme, _)| *scheme == signed.scheme);
+        let mut algorithms = schemes.flat_map(|(_, algorithms)| *algorithms);
+        match algorithms.any(|algorithm| key.verify_signature(*algorithm, message, signed.signature()).is_ok()) {
+            true => Ok(HandshakeSignatureValid::assertion()),
+            false => Err(CertificateError::BadSignature.into()),
+        }
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        der: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        verify_tls13_signature_with_raw_key(message, &public_key(der)?, signed, &self.algorithms)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.algorithms.supported_schemes()
+    }
+}
+
+fn parse(der: &[u8]) -> Result<X509Certificate<'_>, CertificateError> {
+    X509Certificate::from_der(der).map(|(_, parsed)| parsed).map_err(|_| CertificateError::BadEncoding)
+}
+
+/// Returns the key of a certificate. A short one is named here, because ring would only report a bad signature.
+fn public_key(der: &[u8]) -> Result<SubjectPublicKeyInfoDer<'_>, Error> {
+    let key = parse(der)?.tbs_certificate.subject_pki;
+    match key.parsed() {
+        Ok(PublicKey::RSA(rsa)) if rsa.modulus.len() < 2048 / 8 => Err(Error::General(format!(
+            "the server's RSA key has {} bits; at least 2048 bits are needed",
+            rsa.key_size()
+        ))),
+        _ => Ok(key.raw.into()),
+    }
+}
+
+/// Whether a trusted CA without name constraints has signed the certificate itself.
+fn is_issued_by_root(leaf: &X509Certificate<'_>, roots: &[CertificateDer<'_>]) -> bool {
+    roots.iter().filter_map(|root| parse(root).ok()).any(|root| {
+        root.subject() == leaf.issuer()
+            && (root.is_ca() || root.version() == X509Version::V1)
+            && matches!(root.name_constraints(), Ok(None))
+            && leaf.verify_signature(Some(root.public_key())).is_ok()
+    })
+}
+
+/// Checks that a server may use the certificate now.
+fn check_use(leaf: &X509Certificate<'_>, now: UnixTime) -> Result<(), CertificateError> {
+    let now = now.as_secs().cast_signed();
+    match leaf.extended_key_usage().map_err(|_| CertificateError::BadEncoding)? {
+        _ if now < leaf.validity().not_before.timestamp() => Err(CertificateError::NotValidYet),
+        _ if now > leaf.validity().not_after.timestamp() => Err(CertificateError::Expired),
+        Some(usage) if !usage.value.server_auth && !usage.value.any => Err(CertificateError::InvalidPurpose),
+        _ => Ok(()),
+    }
+}
+
+fn has_only_common_name(leaf: &X509Certificate<'_>, name: &ServerName<'_>) -> bool {
+    let mut names = leaf.subject().iter_common_name().filter_map(|common| common.as_str().ok());
+    matches!(leaf.subject_alternative_name(), Ok(None))
+        && names.any(|common| common.eq_ignore_ascii_case(&name.to_str()))
+}
