@@ -102,7 +102,7 @@ fn services_are_registered_from_flags_and_files() {
     check(&node, "catalog services", "consul\ndb\nweb");
     check(&node, "catalog services -tags", "consul\ndb      a\nweb     blue,v1");
     check(&node, "catalog services -node n1 -tags", "consul\ndb      a\nweb     blue,v1");
-    check(&node, "catalog nodes -service nope", "No nodes match the given query - try expanding your search");
+    check(&node, "catalog nodes -service nope", "");
     check(&node, "catalog datacenters", "dc1");
     let nodes = run(&node, "catalog nodes").stdout;
     assert!(nodes.starts_with("Node  ID        Address    DC\nn1    "), "{nodes}");

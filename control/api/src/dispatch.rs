@@ -91,6 +91,10 @@ async fn answer(
 ) -> (Option<usize>, Response) {
     let accepted = parts.headers.get(http::header::ACCEPT);
     let accept_text = accepted.is_some_and(|accepted| accepted == "text/plain");
+    let is_go_client = parts
+        .headers
+        .get(http::header::USER_AGENT)
+        .is_some_and(|name| name.as_bytes().starts_with(crate::request::GO_CLIENT.as_bytes()));
     let accept_changes = accepted.is_some_and(change_stream::is_accepted);
     let agent = parts.extensions.get::<FromAgent>().map(|FromAgent(node)| node.clone());
     let token = if api.acl.is_enabled() { token(&parts.headers) } else { None };
@@ -107,11 +111,14 @@ async fn answer(
         let text = "Invalid URL path: it must be printable UTF-8 after decoding";
         return (None, with_common_headers(api, reply::text(StatusCode::BAD_REQUEST, text)));
     };
-    if let Some(clean) = clean_path(raw) {
+    let found = route_table::find(path);
+    // As in Go's router, `/v1/kv` leads to `/v1/kv/`.
+    let with_slash = (found.is_none() && raw.starts_with("/v1/")).then(|| format!("{raw}/"));
+    if let Some(clean) = clean_path(raw).or(with_slash.filter(|path| route_table::find(path).is_some())) {
         let location = if query.is_empty() { clean } else { format!("{clean}?{query}") };
         return (None, reply::redirect(&location));
     }
-    let Some((entry, rest)) = route_table::find(path) else {
+    let Some((entry, rest)) = found else {
         return (None, unknown(api, path, &method));
     };
     let writes = is_write(&method);
@@ -135,6 +142,7 @@ async fn answer(
                     params,
                     query,
                     accept_text,
+                    is_go_client,
                     accept_changes,
                     cache_control,
                     from,

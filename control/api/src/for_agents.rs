@@ -38,6 +38,7 @@ impl AccessControl for Api {
             params: Params::parse("").map_err(|error| error.to_string())?,
             query: "",
             accept_text: false,
+            is_go_client: false,
             accept_changes: false,
             cache_control: None,
             from: None,

@@ -87,6 +87,8 @@ pub(crate) async fn relay(call: &mut Call<'_>, method: Method, target: &str) -> 
         .header(TOKEN, token.reveal().as_bytes())
         .header(ACCEPT, HeaderValue::from_static(if call.accept_text { "text/plain" } else { "*/*" }));
     let mut response = if call.route == SNAPSHOT {
+        let request =
+            request.header(http::header::USER_AGENT, if call.is_go_client { crate::request::GO_CLIENT } else { "" });
         Box::pin(relay_archive(call, request.body(()).map_err(invalid)?)).await?
     } else {
         let request = request.body(call.body(BODY_MAX).await?).map_err(invalid)?;

@@ -23,6 +23,9 @@ use crate::api::Api;
 use crate::reply::Failure;
 use crate::request_body::RequestBody;
 
+/// The beginning of the user agent of Consul's command and Go library.
+pub(crate) const GO_CLIENT: &str = "Go-http-client";
+
 /// The longest pause between two pieces of a body.
 const BODY_IDLE_MAX: Duration = Duration::from_secs(30);
 /// The largest body, in bytes, except for keys and transactions.
@@ -39,6 +42,8 @@ pub(crate) struct Call<'a> {
     /// The query string as received.
     pub(crate) query: &'a str,
     pub(crate) accept_text: bool,
+    /// Whether the user agent is [`GO_CLIENT`].
+    pub(crate) is_go_client: bool,
     /// Whether the client asks for a change stream.
     pub(crate) accept_changes: bool,
     /// The request's `Cache-Control`.

@@ -6,7 +6,7 @@ use serde_json::Value;
 use crate::client::{ClientFlags, Target, rows};
 use crate::error::{CommandResult, Failure};
 use crate::flags::ListFlag;
-use crate::output::{cells, pairs, print_line, table, text, write};
+use crate::output::{cells, pairs, print_line, print_note, table, text, write};
 
 /// List datacenters, nodes and services
 #[derive(Debug, Args)]
@@ -121,7 +121,8 @@ async fn nodes(flags: Nodes) -> Result<(), Failure> {
         return flags.shape.print(&found, found.iter().map(|row| text(row, "Node")));
     }
     if found.is_empty() {
-        return print_line("No nodes match the given query - try expanding your search");
+        print_note("No nodes match the given query - try expanding your search");
+        return Ok(());
     }
     let detailed = flags.detailed || flags.shape.is_wide();
     let meta = if flags.service.is_some() { "NodeMeta" } else { "Meta" };
@@ -173,7 +174,8 @@ async fn services(flags: Services) -> Result<(), Failure> {
         return flags.shape.print(&found, found.keys());
     }
     if found.is_empty() {
-        return print_line("No services match the given query - try expanding your search");
+        print_note("No services match the given query - try expanding your search");
+        return Ok(());
     }
     if !flags.tags && !flags.shape.is_wide() {
         return found.iter().try_for_each(|(name, _)| print_line(name));

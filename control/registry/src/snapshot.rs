@@ -23,6 +23,8 @@ const BLOCK: u64 = 512;
 const META: &str = "meta.json";
 const STATE: &str = "state.bin";
 const SUMS: &str = "SHA256SUMS";
+/// The field of `meta.json` that has the API version if `Version` is a number.
+const API_VERSION: &str = "APIVersion";
 
 /// The contents of `meta.json`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -75,13 +77,43 @@ pub enum SnapshotError {
 /// # Errors
 /// When writing fails.
 pub fn write(registry: &Registry, version: &str, to: &mut dyn Write) -> Result<(), SnapshotError> {
+    write_with(registry, version, to, serde_json::to_vec)
+}
+
+/// As [`write()`], for `consul snapshot`. It needs a number as `Version`, where earlier releases need a string.
+///
+/// # Errors
+/// When writing fails.
+pub fn write_for_consul(registry: &Registry, version: &str, to: &mut dyn Write) -> Result<(), SnapshotError> {
+    write_with(registry, version, to, |meta| {
+        let mut meta = serde_json::to_value(meta)?;
+        meta[API_VERSION] = std::mem::replace(&mut meta["Version"], 1.into());
+        serde_json::to_vec(&meta)
+    })
+}
+
+/// Parses `meta.json` in either form.
+fn parse_meta(bytes: &[u8]) -> serde_json::Result<SnapshotMeta> {
+    let mut meta: serde_json::Map<_, _> = serde_json::from_slice(bytes)?;
+    if let Some(version) = meta.remove(API_VERSION) {
+        meta.insert("Version".to_owned(), version);
+    }
+    serde_json::from_value(meta.into())
+}
+
+fn write_with(
+    registry: &Registry,
+    version: &str,
+    to: &mut dyn Write,
+    encode: fn(&SnapshotMeta) -> serde_json::Result<Vec<u8>>,
+) -> Result<(), SnapshotError> {
     let registry = Registry { staged: None, ..registry.clone() };
     // The length precedes the state, so the state is encoded twice.
     let mut measured = Measured::default();
     registry.write_to(&mut measured)?;
     let (index, size, format) = (registry.index().0, measured.size, measured.format.unwrap_or_default());
     let meta = SnapshotMeta { id: format!("callboard-{index}"), index, size, format, version: version.to_owned() };
-    let meta = serde_json::to_vec(&meta)?;
+    let meta = encode(&meta)?;
     let mut tar = tar::Builder::new(GzEncoder::new(to, Compression::fast()));
     tar.append(&header(META, meta.len() as u64)?, meta.as_slice())?;
     // The builder takes contents only from a reader.
@@ -139,7 +171,7 @@ pub fn read<E: From<SnapshotError>>(
             return Err(SnapshotError::Sum(name).into());
         }
     }
-    Ok(serde_json::from_slice(&meta).map_err(SnapshotError::Meta)?)
+    Ok(parse_meta(&meta).map_err(SnapshotError::Meta)?)
 }
 
 /// Validates an archive and the state in it. Keys need no memory.

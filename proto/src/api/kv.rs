@@ -1,7 +1,7 @@
 //! `/v1/kv/…`: keys and values.
 
 use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
+use base64::engine::general_purpose::{GeneralPurpose, PAD, STANDARD};
 use serde::de::Error as _;
 use serde::{Deserialize, Serialize};
 
@@ -55,6 +55,16 @@ impl KvShown {
     }
 }
 
+/// Decodes base64 as Go does: line breaks, which the `base64` command inserts, and unused bits are ignored.
+///
+/// # Errors
+/// When the text is not base64 with padding.
+pub fn decode_base64(text: &str) -> Result<Vec<u8>, base64::DecodeError> {
+    static ENGINE: GeneralPurpose =
+        GeneralPurpose::new(&base64::alphabet::STANDARD, PAD.with_decode_allow_trailing_bits(true));
+    ENGINE.decode(text).or_else(|_| ENGINE.decode(text.replace(['\r', '\n'], "")))
+}
+
 /// Bytes that are base64 in JSON; null means empty.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Base64(pub Vec<u8>);
@@ -76,8 +86,7 @@ impl Serialize for Base64 {
 impl<'de> Deserialize<'de> for Base64 {
     fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Base64, D::Error> {
         let text = String::deserialize(deserializer)?;
-        let bytes =
-            STANDARD.decode(&text).map_err(|error| D::Error::custom(format!("illegal base64 data: {error}")))?;
+        let bytes = decode_base64(&text).map_err(|error| D::Error::custom(format!("illegal base64 data: {error}")))?;
         Ok(Base64(bytes))
     }
 }

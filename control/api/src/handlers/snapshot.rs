@@ -47,8 +47,9 @@ async fn save(call: &Call<'_>) -> Result<Response, Failure> {
     call.permit(Resource::Acl, "", Level::Write)?;
     let view = call.api.cluster.query(options.consistency).await?;
     let (registry, index) = (view.registry.clone(), view.registry.index());
+    let write = if call.is_go_client { snapshot::write_for_consul } else { snapshot::write };
     let mut response = Response::new(transfer::written_by(move |to| {
-        let written = snapshot::write(&registry, VERSION, to);
+        let written = write(&registry, VERSION, to);
         match written {
             Ok(()) => info!(%index, "saved the registry to a snapshot"),
             Err(_) => warn!(%index, "the client stopped reading a snapshot; it is incomplete"),

@@ -104,7 +104,7 @@ pub(super) fn read_document(word: &str) -> Result<Vec<(Exported, Vec<u8>)>, Fail
     for row in &rows {
         let wrong =
             |error| Failure::caused_by(Kind::Usage, format!("Error! The value of {} is not base64", row.key), &error);
-        values.push(STANDARD.decode(row.value.as_deref().unwrap_or_default()).map_err(wrong)?);
+        values.push(callboard_proto::api::kv::decode_base64(row.value.as_deref().unwrap_or_default()).map_err(wrong)?);
     }
     Ok(rows.into_iter().zip(values).collect())
 }

@@ -1,9 +1,8 @@
 //! `kv put`.
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use callboard::client::KvPut;
 use callboard_proto::Index;
+use callboard_proto::api::kv::decode_base64;
 use clap::Args;
 use serde_json::Value;
 
@@ -79,7 +78,7 @@ pub(crate) async fn run(put: Put) -> CommandResult {
     let mut value = data(put.value.as_deref().unwrap_or_default())?;
     if put.base64 {
         let text = String::from_utf8_lossy(&value).trim().to_owned();
-        let decoded = STANDARD.decode(&text);
+        let decoded = decode_base64(&text);
         value = decoded.map_err(|error| Failure::caused_by(Kind::Usage, "Error! Cannot base64 decode data", &error))?;
     }
     let target = Target::of("/v1/kv/", key)

@@ -13,7 +13,7 @@ use callboard_registry::{Command, Missing, NodeUpdate, Prune, Registration, Regi
 use super::adopt::{registered_on, registers_itself};
 use super::attempt::Attempt;
 use super::effect::Effect;
-use super::entry::{Entry, Key, Registered, Writer, is_of_agent, same_check, same_service};
+use super::entry::{Entry, Key, Registered, Writer, is_of_agent, same_check, same_service, to_restore};
 use super::row_addresses::RowAddresses;
 
 /// The entries of one node.
@@ -238,7 +238,7 @@ impl Entries {
             commands.push(Command::Register(Box::new(Registration {
                 node: node(),
                 node_update: NodeUpdate::Ensure,
-                instance: instance.map(|instance| (**instance).clone()),
+                instance: instance.map(|ours| to_restore(ours, registry.registration(&self.node, &ours.id))),
                 checks,
                 checks_replace: false,
             })));

@@ -95,6 +95,12 @@ pub(super) fn same_service(ours: &Instance, theirs: &Instance) -> bool {
     *theirs == Instance { tags: tags.clone(), created, modified, ..ours.clone() }
 }
 
+/// The row that the agent writes over a differing one. Tags that other clients may change stay, whatever else they wrote.
+pub(super) fn to_restore(ours: &Instance, theirs: Option<&Arc<Instance>>) -> Instance {
+    let tags = theirs.filter(|_| ours.enable_tag_override).map_or(&ours.tags, |theirs| &theirs.tags);
+    Instance { tags: tags.clone(), ..ours.clone() }
+}
+
 /// Whether two rows define the same check, whatever its status is.
 pub(super) fn same_check(ours: &Check, theirs: &Check) -> bool {
     (&ours.name, &ours.notes, &ours.instance, &ours.kind, &ours.definition, &ours.shown_definition, ours.owner)

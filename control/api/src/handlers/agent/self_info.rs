@@ -53,6 +53,8 @@ fn agent_self(call: &Call<'_>) -> Result<Response, Failure> {
     if let (Value::Object(debug), Value::Object(settings)) = (&mut debug, &**identity.settings.load()) {
         debug.extend(settings.clone());
     }
+    // `consul debug` needs the key, and asks for profiles of the Go runtime if it is true.
+    debug["EnableDebug"] = json!(false);
     debug["Bootstrap"] = json!(identity.bootstrap);
     let body = json!({
         "Config": {
