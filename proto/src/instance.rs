@@ -95,6 +95,12 @@ impl Instance {
         }
     }
 
+    /// The port with a name, if the instance has it; without a name, the default port.
+    #[must_use]
+    pub fn port_of(&self, name: Option<&str>) -> Option<u16> {
+        name.map_or(Some(self.port), |name| crate::ports::find(self.meta.get(crate::ports::PORTS_META)?, name))
+    }
+
     /// The service for which it accepts mutual TLS: its own, natively, or the one that it proxies.
     #[must_use]
     pub fn mesh_service(&self) -> Option<ServiceName> {

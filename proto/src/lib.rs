@@ -40,6 +40,7 @@ pub mod json;
 pub mod kv;
 pub mod name;
 pub mod node;
+pub mod ports;
 pub mod position;
 #[cfg(feature = "server")]
 pub mod prepared;

@@ -54,15 +54,25 @@ pub(crate) fn with_locality(schema: &mut Schema) {
 
 /// Adds `Ports` and `Locality`, which become the port and metadata.
 pub(crate) fn with_ports_and_locality(schema: &mut Schema) {
-    let port = serde_json::json!({"type": "integer", "minimum": 0, "maximum": 65535});
-    let field = serde_json::json!({
-        "type": ["array", "null"],
-        "description": "One port, instead of Port",
-        "maxItems": 1,
-        "items": {"type": "object", "properties": {"Port": port}},
-    });
-    add(schema, "Ports", field);
+    with_ports(schema);
     with_locality(schema);
+}
+
+pub(crate) fn with_ports(schema: &mut Schema) {
+    add(schema, "Ports", ports());
+}
+
+pub(crate) fn with_service_ports(schema: &mut Schema) {
+    add(schema, "ServicePorts", ports());
+}
+
+fn ports() -> serde_json::Value {
+    let port = serde_json::json!({"type": "integer", "minimum": 0, "maximum": 65535});
+    serde_json::json!({
+        "type": ["array", "null"],
+        "description": "Named ports, of which one is the default; stored as the metadata callboard-ports",
+        "items": {"type": "object", "properties": {"Name": {"type": "string"}, "Port": port, "Default": {"type": "boolean"}}},
+    })
 }
 
 inline!(GoDuration, "Duration", {

@@ -76,6 +76,9 @@ impl Directory {
     #[must_use]
     pub fn service_of(host: &str) -> Option<&str> {
         let host = host.strip_suffix('.').unwrap_or(host);
+        if callboard_proto::ports::split(host).1.is_some() {
+            return Some(host);
+        }
         let label = host.strip_suffix(SUFFIX).unwrap_or(host);
         let single = !label.is_empty() && !label.contains(['.', ':', '[']);
         (single && !label.eq_ignore_ascii_case("localhost")).then_some(label)

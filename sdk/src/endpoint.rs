@@ -129,6 +129,19 @@ impl Endpoint {
         self
     }
 
+    /// Returns the number of a named port of the instance.
+    #[must_use]
+    pub fn named_port(&self, name: &str) -> Option<u16> {
+        callboard_proto::ports::find(self.meta.get(callboard_proto::ports::PORTS_META)?, name)
+    }
+
+    /// Returns the same instance at a named port, if it has one.
+    pub(crate) fn at_port(&self, name: &str) -> Option<Self> {
+        let port = self.named_port(name).filter(|_| self.host_len < self.authority.len())?;
+        let Self { authority, socket, .. } = Self::new("", &self.authority[..self.host_len], port);
+        Some(Self { authority, port, socket, ..self.clone() })
+    }
+
     /// Names the node that carries the instance; part of its identity.
     #[must_use]
     pub fn on_node(mut self, node: &str) -> Self {

@@ -251,6 +251,14 @@ def hashing():
     until("the ring follows weights", share)
 
 
+def ports():
+    one, other = Instance("api", "one"), Instance("api", "other")
+    one.register(Ports=[{"Name": "http", "Port": one.port, "Default": True}, {"Name": "admin", "Port": other.port}])
+    for port, name in [("http", "one"), ("admin", "other")]:
+        seen = Caller(f"api.service.{port}.port.consul").count(20)
+        assert seen == {name: 20}, seen
+
+
 def names():
     instances = [Instance("greeter", name) for name in "abc"] + [Instance("spare", "s")]
     put("/v1/config", {"Kind": "proxy-defaults", "Name": "global", "Config": {"protocol": "grpc"}})
@@ -295,6 +303,6 @@ def calls():
         print(caller.once(x_user=line.strip()), flush=True)
 
 
-PARTS = (calls, rules, zones, restart, hashing, names, unlimited, ejection)
+PARTS = (calls, rules, zones, restart, hashing, names, ports, unlimited, ejection)
 {part.__name__: part for part in PARTS}[sys.argv[1]]()
 print("done", flush=True)

@@ -111,6 +111,12 @@ fn grpc_and_the_sdk_select_the_same_instance_for_a_key() {
 
 #[test]
 #[ignore = "needs Python packages: cargo verify"]
+fn grpc_calls_a_named_port() {
+    finish(start(&needs::python("requests"), "ports", &node(), &[]));
+}
+
+#[test]
+#[ignore = "needs Python packages: cargo verify"]
 fn grpc_reads_header_names_in_any_case() {
     finish(start(&needs::python("requests"), "names", &node(), &[]));
 }

@@ -20,7 +20,7 @@ use callboard_proto::config_entry::compile::Asked;
 use callboard_proto::config_entry::{ConfigEntry, EntryKind, UpstreamConfig};
 use callboard_proto::filter::Filter;
 use callboard_proto::text::Text;
-use callboard_proto::{CheckStatus, Index, Instance, InstanceId, Node, ServiceName};
+use callboard_proto::{CheckStatus, Index, Instance, InstanceId, Node, ServiceName, ports};
 use callboard_registry::{CHAIN_KINDS, ChangedTopics, Registry, Topic};
 use parking_lot::Mutex;
 use prometheus_client::metrics::gauge::Gauge;
@@ -47,6 +47,13 @@ pub(crate) struct FeedKey {
     pub(crate) settings: String,
     /// See [`rights`].
     pub(crate) rights: Option<String>,
+}
+
+impl FeedKey {
+    /// The service, and the named port that a gRPC client selects. Envoy calls proxies, which have one port.
+    fn called(&self) -> (&str, Option<&str>) {
+        if self.client == ClientKind::Envoy { (&self.service, None) } else { ports::split(&self.service) }
+    }
 }
 
 /// The fingerprint of a client's permissions; `None` if it may read every instance, so that all such clients share feeds.
@@ -187,8 +194,7 @@ impl Feed {
         let settings: UpstreamConfig = serde_json::from_str(&self.key.settings).map_err(|error| error.to_string())?;
         let override_protocol =
             if self.key.client == ClientKind::Envoy { settings.protocol.clone() } else { String::new() };
-        let (service, request) =
-            (self.key.service.as_str(), &ChainRequest { override_protocol, ..ChainRequest::default() });
+        let (service, request) = (self.key.called().0, &ChainRequest { override_protocol, ..ChainRequest::default() });
         let asked = Asked { service, datacenter: source.datacenter, trust_domain: &trust_domain, request };
         let mut chain = registry.chain(asked).map_err(|error| error.to_string())?;
         let mut ignored = match self.key.client {
@@ -207,7 +213,7 @@ impl Feed {
             backends.insert(target.id.clone(), now);
         }
         let input = Input {
-            service,
+            service: &self.key.service,
             chain: &chain,
             settings: &settings,
             client: self.key.client,
@@ -250,7 +256,8 @@ impl Feed {
             // Both gRPC and Envoy need an IP address.
             let address = if instance.address.is_empty() { &node.address } else { &instance.address };
             let Ok(address) = address.parse::<IpAddr>() else { continue };
-            listed.insert((address, instance.port));
+            let Some(port) = instance.port_of(self.key.called().1) else { continue };
+            listed.insert((address, port));
             let permitted = access.permit(AclResource::Service, &target.service, Level::Read);
             if let Err(denial) =
                 permitted.and_then(|()| access.permit(AclResource::Node, node.name.as_str(), Level::Read))
@@ -263,9 +270,9 @@ impl Feed {
             let weight = weight(registry, node, instance, target.subset.only_passing);
             let is_meant =
                 target.subset.filter.is_empty() || filter.matches(&service_entry(registry, node, instance, datacenter));
-            if weight > 0 && instance.port > 0 && is_meant {
+            if weight > 0 && port > 0 && is_meant {
                 let zone = instance.meta.get(ZONE).or_else(|| node.meta.get(ZONE)).cloned().unwrap_or_default();
-                callable.push(Backend { address, port: instance.port, weight, zone });
+                callable.push(Backend { address, port, weight, zone });
             }
         }
         Ok((callable, listed))

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use callboard_cluster::acl::Access;
 use callboard_cluster::watch::Subscription;
-use callboard_proto::ServiceName;
 use callboard_proto::acl::{Level, Resource as AclResource};
+use callboard_proto::{ServiceName, ports};
 use callboard_registry::Topic;
 use tonic::{Code, Status};
 
@@ -51,7 +51,7 @@ pub(crate) fn view(
         let refusal = match ServiceName::parse(service) {
             Err(error) => Some((Code::InvalidArgument, format!("invalid service name: {error}"))),
             Ok(_) => {
-                let permitted = access.permit(AclResource::Service, service, Level::Read);
+                let permitted = access.permit(AclResource::Service, ports::split(service).0, Level::Read);
                 permitted.err().map(|denial| (Code::PermissionDenied, denial.to_string()))
             }
         };
@@ -68,7 +68,7 @@ pub(crate) fn view(
         return Err(Status::new(Code::from_i32(error.code), error.message.clone()));
     }
     for service in services.keys() {
-        let settings = settings(&registry, &client.service, service);
+        let settings = settings(&registry, &client.service, ports::split(service).0);
         feeds.push(xds.feeds.get(FeedKey {
             service: (*service).to_owned(),
             client: client.kind,

@@ -196,6 +196,10 @@ impl ServiceRequest {
                 text("Proxy", &canonical, TEXT_MAX)?
             }
         };
+        let meta = validate_meta("Service Meta", &self.meta)?;
+        if let Some(listed) = meta.get(crate::ports::PORTS_META) {
+            crate::ports::check(listed).map_err(|reason| InvalidRequest(format!("Invalid Ports: {reason}")))?;
+        }
         Ok(Instance {
             service,
             id,
@@ -209,7 +213,7 @@ impl ServiceRequest {
                 .collect(),
             address: text("Address", &self.address, ADDRESS_MAX)?,
             tagged_addresses: tagged.into(),
-            meta: validate_meta("Service Meta", &self.meta)?,
+            meta,
             port: self.port,
             socket_path: text("SocketPath", &self.socket_path, TAG_MAX)?,
             weights: self.weights.unwrap_or_default().validate()?,
@@ -235,7 +239,8 @@ fn with_own_address(instance: &Instance) -> Map<ServiceAddress> {
 /// A value of `GET /v1/agent/services`. Clients compare whole objects, so absent keys are part of the format.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[serde(rename_all = "PascalCase")]
+#[cfg_attr(feature = "schema", schemars(transform = crate::schema::with_ports))]
+#[serde(rename_all = "PascalCase", remote = "AgentService")]
 pub struct AgentService {
     #[serde(default, skip_serializing_if = "str::is_empty")]
     /// Empty for an ordinary service.
@@ -276,6 +281,8 @@ pub struct AgentService {
     /// Mesh settings; only with native mutual TLS.
     pub connect: Option<serde_json::Value>,
 }
+
+super::port_list::with_ports!(AgentService, "Ports", meta, port);
 
 impl AgentService {
     /// Converts a row to its response format.
@@ -387,7 +394,7 @@ mod tests {
             (Some("r"), Some("own"))
         );
         for (body, part) in [
-            (r#"{"name":"a","ports":[{"port":80},{"port":81}]}"#, "Invalid Ports: 2 given"),
+            (r#"{"name":"a","ports":[{"port":80},{"port":81}]}"#, "Invalid Ports: exactly one"),
             (r#"{"name":"a","port":1,"ports":[{"port":80}]}"#, "cannot both be set"),
             (r#"{"name":"a","namespace":"team-b"}"#, "Namespace"),
             (r#"{"name":"a","check":{"ttl":"1s","partition":"b"}}"#, "Partition"),

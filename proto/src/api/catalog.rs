@@ -86,7 +86,8 @@ fn connect_of(instance: &Instance) -> serde_json::Value {
 /// An instance in a response that names its node separately.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[serde(rename_all = "PascalCase")]
+#[cfg_attr(feature = "schema", schemars(transform = crate::schema::with_ports))]
+#[serde(rename_all = "PascalCase", remote = "NodeService")]
 pub struct NodeService {
     #[serde(default, skip_serializing_if = "str::is_empty")]
     /// Empty for an ordinary service.
@@ -141,6 +142,8 @@ pub struct NodeService {
     pub modify_index: Index,
 }
 
+super::port_list::with_ports!(NodeService, "Ports", meta, port);
+
 impl NodeService {
     /// Converts a row to its response format.
     #[must_use]
@@ -170,7 +173,8 @@ impl NodeService {
 /// An element of `GET /v1/catalog/service/:name`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[serde(rename_all = "PascalCase")]
+#[cfg_attr(feature = "schema", schemars(transform = crate::schema::with_service_ports))]
+#[serde(rename_all = "PascalCase", remote = "CatalogService")]
 pub struct CatalogService {
     #[serde(rename = "ID", default)]
     /// The node's UUID, or empty.
@@ -236,6 +240,8 @@ pub struct CatalogService {
     /// When its row last changed.
     pub modify_index: Index,
 }
+
+super::port_list::with_ports!(CatalogService, "ServicePorts", service_meta, service_port);
 
 impl CatalogService {
     /// Converts an instance and its node to its response format.

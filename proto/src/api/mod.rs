@@ -27,6 +27,7 @@ pub mod meta;
 mod newer_fields;
 #[cfg(feature = "server")]
 pub mod operator;
+mod port_list;
 #[cfg(feature = "server")]
 pub mod prepared;
 pub mod proxy;

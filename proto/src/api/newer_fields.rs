@@ -4,7 +4,9 @@
 
 use serde_json::{Map, Value};
 
+use super::port_list::{self, ServicePort};
 use super::valid::only_default;
+use crate::ports::PORTS_META;
 
 /// The fields that select a namespace or a partition.
 const TENANCY: [&str; 5] =
@@ -68,9 +70,7 @@ pub(super) fn express(structure: &str, fields: &mut Map<String, Value>) -> Resul
     if !is_service {
         return Ok(());
     }
-    if let Some(Value::Array(ports)) = take(fields, "Ports") {
-        one_port(fields, ports)?;
-    }
+    named_ports(fields).map_err(|reason| format!("Invalid Ports: {reason}"))?;
     place(fields, "Meta");
     Ok(())
 }
@@ -88,20 +88,50 @@ fn place(fields: &mut Map<String, Value>, meta_name: &str) {
     fields.insert(meta_name.to_owned(), meta);
 }
 
-/// An instance has one port, given as `Port` or as a list.
-fn one_port(fields: &mut Map<String, Value>, mut ports: Vec<Value>) -> Result<(), String> {
-    if ports.len() > 1 {
-        let count = ports.len();
-        return Err(format!("Invalid Ports: {count} given; an instance has one port. Register a service for each"));
+/// Converts `Ports` to the default port and metadata.
+fn named_ports(fields: &mut Map<String, Value>) -> Result<(), String> {
+    let list = match take(fields, "Ports") {
+        None | Some(Value::Null) => return Ok(()),
+        Some(Value::Array(list)) if list.is_empty() => return Ok(()),
+        Some(Value::Array(list)) => list,
+        Some(one) => vec![one],
+    };
+    let (default, listed) = port_list::stored(&list.into_iter().map(named_port).collect::<Result<Vec<_>, _>>()?)?;
+    if ![0, default].contains(&scalar(fields, "Port")?) {
+        return Err("Port and Ports cannot both be set".to_owned());
     }
-    let Some(Value::Object(mut port)) = ports.pop() else { return Ok(()) };
-    let (single, listed) =
-        (take(fields, "Port").filter(|port| *port != 0), take(&mut port, "Port").unwrap_or_default());
-    if single.is_some_and(|single| single != listed) {
-        return Err("Invalid Ports: Port and Ports cannot both be set".to_owned());
+    fields.insert("Port".to_owned(), default.into());
+    let Some(listed) = listed else { return Ok(()) };
+    let mut meta = take(fields, "Meta").unwrap_or_default();
+    match &mut meta {
+        Value::Null | Value::Object(_) => meta[PORTS_META] = listed.into(),
+        // HCL gives a block as a list of objects.
+        Value::Array(blocks) => blocks.push(serde_json::json!({PORTS_META: listed})),
+        _ => return Err("Meta must be an object".to_owned()),
     }
-    fields.insert("Port".to_owned(), listed);
+    fields.insert("Meta".to_owned(), meta);
     Ok(())
+}
+
+fn named_port(value: Value) -> Result<ServicePort, String> {
+    let Value::Object(mut fields) = value else {
+        return Err("expected objects with Name, Port and Default".to_owned());
+    };
+    let fields = &mut fields;
+    Ok(ServicePort {
+        name: scalar(fields, "Name")?,
+        port: scalar(fields, "Port")?,
+        default: scalar(fields, "Default")?,
+    })
+}
+
+/// Removes a field and parses it, whether or not it is in quotes.
+fn scalar<T: std::str::FromStr + Default>(fields: &mut Map<String, Value>, name: &str) -> Result<T, String> {
+    let Some(value) = take(fields, name).filter(|value| !value.is_null() && value != "") else {
+        return Ok(T::default());
+    };
+    let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+    text.parse().map_err(|_| format!("{text:.64} is not a value of {name}"))
 }
 
 fn take(fields: &mut Map<String, Value>, name: &str) -> Option<Value> {

@@ -76,6 +76,7 @@ impl Sidecar {
         }
         if request.meta.is_empty() {
             request.meta.clone_from(&service.meta);
+            request.meta.remove(crate::ports::PORTS_META);
         }
         let mut proxy = match &request.proxy {
             None | Some(Value::Null) => ProxyRequest::default(),

@@ -45,7 +45,7 @@ pub enum Lookup {
     },
     /// The instances of a service.
     Service {
-        /// The service name.
+        /// The service name, perhaps [with a port](crate::ports::at_port).
         service: String,
         /// The tag that instances must have.
         tag: Option<String>,
@@ -150,8 +150,13 @@ impl Zone {
             return Some(Lookup::NameServers);
         }
         let (parts, kind, place) = split(labels)?;
+        let (lookup, place) = match (thing(parts, kind)?, place) {
+            (Lookup::Service { service, tag }, [port, "port", place @ ..] | [place @ .., port, "port"]) => {
+                (Lookup::Service { service: crate::ports::at_port(&service, port), tag }, place)
+            }
+            other => other,
+        };
         let datacenter = datacenter(place)?;
-        let lookup = thing(parts, kind)?;
         match datacenter {
             Some(other) if other != self.datacenter => Some(Lookup::ForeignDatacenter { datacenter: other.to_owned() }),
             _ => Some(lookup),
@@ -171,6 +176,10 @@ fn before<'n>(name: &'n str, domain: &str) -> Option<&'n str> {
 /// Finds the label with the kind of object, and returns the labels before it, the kind, and the labels after it.
 fn split<'l, 'n>(labels: &'l [&'n str]) -> Option<(&'l [&'n str], &'n str, &'l [&'n str])> {
     for (place, label) in labels.iter().enumerate().rev() {
+        // A port may be named like a kind.
+        if labels.get(place + 1) == Some(&"port") && labels[..place].ends_with(&["service"]) {
+            continue;
+        }
         if matches!(*label, "service" | "node" | "query" | "addr" | "connect" | "ingress" | "virtual") {
             return Some((&labels[..place], label, &labels[place + 1..]));
         }

@@ -9,9 +9,9 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
-use callboard_proto::Index;
 use callboard_proto::api::config::ConfigShown;
 use callboard_proto::config_entry::{ConfigEntry, EntryKind};
+use callboard_proto::{Index, ports};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
@@ -279,6 +279,13 @@ impl RulesWatch {
     async fn compile(&self, entries: &Entries, rules: &ServiceRules) {
         let ServiceRules { service, settings, resolved, state, .. } = rules;
         let (watch, listing) = (Arc::clone(&self.watch), rules.listing);
+        // The rules of a service apply to each of its ports, and lead to the port of that name.
+        let (service, port) = ports::split(service);
+        let port = port.map(str::to_owned);
+        let watch = move |target: &str| match &port {
+            Some(port) => watch(&ports::at_port(target, port), listing),
+            None => watch(target, listing),
+        };
         match compile(entries, service, &self.datacenter) {
             Ok(None) => {
                 resolved.store(None);
@@ -286,7 +293,7 @@ impl RulesWatch {
             }
             Ok(Some(rules)) => {
                 let skipped: Arc<[String]> = rules.skipped().into();
-                match ResolvedRules::build(rules, settings, &move |service| watch(service, listing)) {
+                match ResolvedRules::build(rules, settings, &watch) {
                     Ok(new) => {
                         // Otherwise calls to a service that was not watched before would find no endpoint.
                         new.ready(SNAPSHOTS_MAX).await;

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Weak};
 
-use callboard_proto::ServiceName;
+use callboard_proto::{ServiceName, ports};
 use parking_lot::Mutex;
 
 use super::base::Base;
@@ -15,7 +15,9 @@ use crate::error::Error;
 use crate::net::Dialer;
 use crate::peers::ClientGroup;
 use crate::watch::last_good_file::Store;
-use crate::watch::{FallbackSource, Listing, Probing, ServiceLoop, ServiceState, WatchHandle, mesh_endpoints};
+use crate::watch::{
+    FallbackSource, Listing, Probing, ServiceLoop, ServiceState, WatchHandle, mesh_endpoints, named_port,
+};
 
 /// Identifies a watch, with the lower-case name of its service.
 pub(super) type Key = (Listing, String);
@@ -146,12 +148,21 @@ impl Services {
         if let Some(handle) = self.live.get(&key).and_then(Weak::upgrade) {
             return Ok((key, handle));
         }
-        let handle = Arc::new(match listing {
-            Listing::Plain => {
+        let handle = Arc::new(match (ports::split(&key.1), listing) {
+            ((whole, Some(port)), _) => {
+                let whole = ServiceName::parse(whole).map_err(|source| Error::Name { doing: "watching", source })?;
+                let (_, whole) = self.handle(base, &whole, listing)?;
+                self.make_room(base.config.watches_max)?;
+                let (handle, tasks) = (empty_handle(base, service), base.registry.tasks());
+                let follow = named_port::follow(Arc::clone(&handle.shared), whole, port.to_owned(), tasks.clone());
+                tasks.spawn_until(&handle.ended, follow);
+                handle
+            }
+            (_, Listing::Plain) => {
                 self.make_room(base.config.watches_max)?;
                 watch_instances(base, service, &key.1)
             }
-            Listing::Mesh => watch_mesh(base, service, self.handle(base, service, Listing::Plain)?.1),
+            (_, Listing::Mesh) => watch_mesh(base, service, self.handle(base, service, Listing::Plain)?.1),
         });
         base.registry.tasks().spawn_until(&handle.ended, crate::watch::tick(Arc::clone(&handle.shared)));
         self.live.insert(key.clone(), Arc::downgrade(&handle));

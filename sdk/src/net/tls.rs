@@ -1,7 +1,7 @@
 //! TLS connections to the registry's servers.
 //!
 //! [`Tls`] is built from [`TlsOptions`], and again when their files change. Health probes have their own settings
-//! (`check::tls`) and share the verifier that accepts any certificate.
+//! (`check::tls`).
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -181,6 +181,7 @@ impl Tls {
         service: &str,
         config: impl Fn(&str) -> io::Result<ClientConfig> + Send + Sync + 'static,
     ) -> Self {
+        let (service, _port) = callboard_proto::ports::split(service);
         Self { source: Source::Mesh(service.into(), Arc::new(config)), server_name: None }
     }
 

@@ -100,6 +100,14 @@ impl Service {
         self
     }
 
+    /// Adds a named port, which callers select with [`crate::watch::at_port`]. The first one is the default port, unless
+    /// [`Self::port`] sets another.
+    pub fn named_port(mut self, name: &str, port: u16) -> Self {
+        let listed = self.request.meta.entry(callboard_proto::ports::PORTS_META.to_owned()).or_default();
+        *listed = format!("{listed}{}{name}={port}", if listed.is_empty() { "" } else { "," });
+        if self.request.port == 0 { self.port(port) } else { self }
+    }
+
     /// Takes port and address from a bound listener where they are not set; the address only if the listener is bound
     /// to a specific one. The ID becomes `NAME-PORT`, so that several instances on one node do not share one.
     pub fn bound(mut self, address: SocketAddr) -> Self {

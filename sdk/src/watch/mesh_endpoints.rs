@@ -18,7 +18,7 @@ use crate::net::Tasks;
 /// How long the first snapshot waits for the second watch, whose cache file may be missing.
 const BOTH_WAIT: Duration = Duration::from_millis(250);
 /// How often the age and the errors of the two watches are copied.
-const FRESHNESS_EVERY: Duration = Duration::from_secs(1);
+pub(super) const FRESHNESS_EVERY: Duration = Duration::from_secs(1);
 
 /// Which endpoints of a service are meant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]

@@ -16,6 +16,7 @@ mod handle;
 pub(crate) mod last_good_file;
 mod mass_removal;
 pub(crate) mod mesh_endpoints;
+pub(crate) mod named_port;
 mod prepared_query;
 mod query_loop;
 mod rate_limit;
@@ -26,6 +27,7 @@ mod service_state;
 mod tick;
 mod watched_value;
 
+pub use callboard_proto::ports::at_port;
 pub(crate) use decoded_value::{Decoder, decoded};
 pub use decoded_value::{Value, Values};
 pub use events::EventWatch;

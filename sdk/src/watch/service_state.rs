@@ -179,7 +179,8 @@ impl ServiceState {
 
     /// Takes the age of the watch that this state is derived from, and the problems of that and a second one.
     pub(crate) fn copy_freshness(&self, first: &Self, second: &Self) {
-        let (mut new, second) = (first.freshness.lock().clone(), second.freshness.lock().clone());
+        let mut new = first.freshness.lock().clone();
+        let second = second.freshness.lock().clone();
         (new.origin, new.error, new.withheld) =
             (self.origin(), new.error.or(second.error), new.withheld.or(second.withheld));
         let confirmed = new.confirmed.filter(|_| new.origin == Origin::Registry);

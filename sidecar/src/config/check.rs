@@ -76,6 +76,12 @@ fn check_upstream(upstream: &UpstreamConfig) -> Result<(), String> {
             return Err(format!("{key} must not be empty"));
         }
     }
+    if let Some(port) = &selection.port {
+        callboard_proto::ports::check_name(port)?;
+        if upstream.calls.mesh {
+            return Err("port cannot be combined with mesh, because a proxy leads to one port".to_owned());
+        }
+    }
     ServiceName::parse(&selection.source(service)).map_err(|error| error.to_string())?;
     selection.condition(service).map_err(|reason| format!("filter: {reason}"))?;
     check_keepalive(upstream.calls.keepalive)

@@ -201,6 +201,8 @@ pub(crate) struct UpstreamLong {
     filter: Option<String>,
     /// Name or id of a prepared query that supplies the instances. Default: none.
     query: Option<String>,
+    /// Named port of the instances to call. Default: their default port.
+    port: Option<String>,
     /// Local address for the application: `ADDRESS:PORT`, a port alone, or `unix:/PATH`.
     #[schemars(with = "String")]
     listen: Listen,
@@ -490,7 +492,7 @@ impl UpstreamLayer {
                     calls,
                     service,
                     name: long.name,
-                    selection: Selection { tag: long.tag, filter: long.filter, query: long.query },
+                    selection: Selection { tag: long.tag, filter: long.filter, query: long.query, port: long.port },
                     listen: long.listen.0,
                     protocol: long.protocol.map(|Parsed(protocol)| protocol).unwrap_or_default(),
                     policy: long.policy.map(|Parsed(policy)| policy).unwrap_or_default(),

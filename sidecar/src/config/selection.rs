@@ -14,15 +14,18 @@ pub struct Selection {
     pub filter: Option<String>,
     /// The name or id of a prepared query, whose result replaces the instances of the service.
     pub query: Option<String>,
+    /// The name of the port to call instead of the default one.
+    pub port: Option<String>,
 }
 
 impl Selection {
     /// Returns the name under which the SDK finds the instances.
     pub(crate) fn source(&self, service: &str) -> String {
-        match &self.query {
+        let source = match &self.query {
             Some(query) => format!("{query}{}", callboard::watch::QUERY_SUFFIX),
             None => service.to_owned(),
-        }
+        };
+        self.port.as_ref().map(|port| callboard::watch::at_port(&source, port)).unwrap_or(source)
     }
 
     /// Compiles the tag and the filter; none if neither is set.

@@ -96,6 +96,7 @@ fn upstream(upstream: &UpstreamConfig) -> Value {
         ("name", upstream.name.as_deref().into()),
         ("tag", upstream.selection.tag.as_deref().into()),
         ("filter", upstream.selection.filter.as_deref().into()),
+        ("port", upstream.selection.port.as_deref().into()),
         ("query", upstream.selection.query.as_deref().into()),
         ("listen", json!(upstream.listen)),
         ("protocol", protocol(upstream.protocol)),

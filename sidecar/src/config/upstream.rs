@@ -49,13 +49,14 @@ impl UpstreamConfig {
         }
     }
 
-    /// Returns the name in logs and metrics: `name`, or else `[TAG.]SERVICE`.
+    /// Returns the name in logs and metrics: `name`, or else `[TAG.]SERVICE[:PORT]`.
     #[must_use]
     pub fn label(&self) -> String {
+        let port = self.selection.port.as_ref().map(|port| format!(":{port}")).unwrap_or_default();
         match (&self.name, &self.selection.tag) {
             (Some(name), _) => name.clone(),
-            (None, Some(tag)) => format!("{tag}.{}", self.service),
-            (None, None) => self.service.clone(),
+            (None, Some(tag)) => format!("{tag}.{}{port}", self.service),
+            (None, None) => format!("{}{port}", self.service),
         }
     }
 }
@@ -197,6 +198,7 @@ impl FromStr for UpstreamConfig {
                 Some(("name", value)) => upstream.name = Some(value.to_owned()),
                 Some(("tag", value)) => once(&mut upstream.selection.tag, value)?,
                 Some(("filter", value)) => once(&mut upstream.selection.filter, value)?,
+                Some(("port", value)) => once(&mut upstream.selection.port, value)?,
                 Some(("query", value)) => once(&mut upstream.selection.query, value)?,
                 Some(("idle-timeout", value)) => upstream.calls.idle_timeout = time(value)?,
                 Some(("keepalive", value)) => upstream.calls.keepalive = time(value)?,
@@ -204,7 +206,7 @@ impl FromStr for UpstreamConfig {
                 None if part == "start-empty" => upstream.start_empty = true,
                 _ => {
                     return Err(format!(
-                        "unknown upstream setting {part:?}; expected protocol, policy, name, tag, filter, query, \
+                        "unknown upstream setting {part:?}; expected protocol, policy, name, tag, filter, query, port, \
                          idle-timeout, keepalive, removed-grace or start-empty"
                     ));
                 }

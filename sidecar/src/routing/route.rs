@@ -49,7 +49,7 @@ pub(crate) struct Route {
 /// The longest accepted host: the longest name in DNS.
 const HOST_MAX: usize = 253;
 
-/// Parses an authority of the form `[TAG.]NAME.service[.DATACENTER].DOMAIN[.][:PORT]`, in any case.
+/// Parses an authority of the form `[TAG.]NAME.service[.PORT_NAME.port][.DATACENTER].DOMAIN[.][:PORT]`, in any case.
 ///
 /// The port is ignored: the catalog contains the port of each instance.
 ///
@@ -70,10 +70,12 @@ pub(crate) fn route(authority: &str, domain: &str) -> Result<Route, RouteError> 
     let lower = lower.strip_suffix('.').unwrap_or(&lower);
     let inside = lower.strip_suffix(domain).and_then(|rest| rest.strip_suffix('.')).ok_or_else(foreign)?;
 
-    let labels: Vec<&str> = inside.split('.').collect();
+    let mut labels: Vec<&str> = inside.split('.').collect();
     if labels.iter().any(|label| label.is_empty()) {
         return Err(malformed());
     }
+    let place = labels.windows(3).position(|labels| matches!(labels, ["service", _, "port"]));
+    let port = place.and_then(|place| labels.drain(place + 1..place + 3).next());
     let (front, datacenter) = match labels.as_slice() {
         [front @ .., "service"] => (front, None),
         [front @ .., "service", datacenter] => (front, Some((*datacenter).to_owned())),
@@ -90,7 +92,8 @@ pub(crate) fn route(authority: &str, domain: &str) -> Result<Route, RouteError> 
         [tag, name] => (*name, Some(*tag)),
         _ => return Err(malformed()),
     };
-    let service = ServiceName::parse(name).map_err(|_| malformed())?;
+    let at_port = port.map(|port| callboard::watch::at_port(name, port));
+    let service = ServiceName::parse(at_port.as_deref().unwrap_or(name)).map_err(|_| malformed())?;
     Ok(Route { service, tag: tag.map(str::to_owned), datacenter })
 }
 

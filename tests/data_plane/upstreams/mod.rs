@@ -1,6 +1,7 @@
 //! The sidecar's upstreams: which instances they call, how long their connections last, and how they are reloaded.
 
 mod connections;
+mod named_ports;
 mod redis;
 mod reload;
 mod rules;

@@ -10,8 +10,8 @@ use std::sync::Arc;
 use callboard_cluster::acl::{Access, Secret};
 use callboard_cluster::identity::CONSUL_SERVICE;
 use callboard_proto::acl::{Level, Resource};
-use callboard_proto::dns::{Found, InstanceRow, Lookup, NodeRow, Order, Settings};
-use callboard_proto::{CheckStatus, Instance, InstanceId, Node, NodeName, ServiceName};
+use callboard_proto::dns::{Found, InstanceRow, Lookup, NodeRow, Order, RecordType, Settings};
+use callboard_proto::{CheckStatus, Instance, InstanceId, Node, NodeName, ServiceName, ports};
 use callboard_registry::prepared_query::{Asker, Fit, matching_instances, sort_near};
 use callboard_registry::{Registry, Resolved};
 use quick_cache::Weighter;
@@ -30,6 +30,8 @@ const ROWS_MAX: usize = 1 << 18;
 pub(super) struct HealthyInstance {
     node: Arc<Node>,
     instance: Arc<Instance>,
+    /// The port that the question selects.
+    port: u16,
     /// Its weight, which depends on its health.
     weight: u16,
 }
@@ -104,13 +106,14 @@ fn find(seen: &RegistryView, wanted: &CacheKey, only_passing: bool) -> Arc<[Heal
         CacheKey::Query { query } => return find_query(seen, query),
     };
     let RegistryView { registry, access, .. } = seen;
+    let (service, port) = ports::split(service);
     let Ok(name) = ServiceName::parse(service) else { return Arc::default() };
     let healthy = |(node, instance): (&Arc<Node>, &Arc<Instance>)| {
         if !may_see(access, node, instance) {
             return None;
         }
         let weight = weight(registry, &node.name, instance, only_passing)?;
-        Some(HealthyInstance { node: node.clone(), instance: instance.clone(), weight })
+        Some(HealthyInstance { node: node.clone(), instance: instance.clone(), port: instance.port_of(port)?, weight })
     };
     match wanted {
         CacheKey::Connect { .. } => return registry.mesh_service(&name).filter_map(healthy).collect(),
@@ -136,8 +139,12 @@ fn find_query(RegistryView { registry, access, acl, .. }: &RegistryView, query: 
     let access = captured.as_ref().unwrap_or(access);
     let found =
         matching_instances(registry, &query.service).into_iter().filter(|fit| may_see(access, fit.node, fit.instance));
-    let healthy =
-        |fit: Fit<'_>| HealthyInstance { node: fit.node.clone(), instance: fit.instance.clone(), weight: fit.weight };
+    let healthy = |fit: Fit<'_>| HealthyInstance {
+        node: fit.node.clone(),
+        instance: fit.instance.clone(),
+        port: fit.instance.port,
+        weight: fit.weight,
+    };
     found.map(healthy).collect()
 }
 
@@ -168,22 +175,30 @@ pub(super) fn find_rows<'a>(
     RegistryView { registry, access, .. }: &'a RegistryView,
     settings: &Settings,
     lookup: &Lookup,
+    record_type: RecordType,
     healthy: &'a [HealthyInstance],
     asker: Asker<'_>,
     dice: &mut fastrand::Rng,
 ) -> Found<'a> {
+    // An address that is tagged with the requested family takes the place of the main one.
+    let tag = match record_type {
+        RecordType::A => Some("lan_ipv4"),
+        RecordType::Aaaa => Some("lan_ipv6"),
+        _ => None,
+    };
+    let instance_row = |row| instance_row(row, tag);
     match lookup {
-        Lookup::Apex | Lookup::NameServers => Found::Servers(servers(healthy)),
+        Lookup::Apex | Lookup::NameServers => Found::Servers(servers(healthy, tag)),
         Lookup::Node { name } => {
             let node = NodeName::parse(name).ok().and_then(|name| registry.node(&name));
             let node = node.filter(|node| may_see_node(access, node));
-            node.map_or(Found::Nothing, |node| Found::Node(node_row(node)))
+            node.map_or(Found::Nothing, |node| Found::Node(node_row(node, tag)))
         }
         Lookup::Service { service, .. } | Lookup::Connect { service } | Lookup::Ingress { service } => {
             Found::Instances {
                 rows: healthy.iter().map(instance_row).collect(),
                 order: Order::Shuffled,
-                ttl: settings.service_ttl.of(service),
+                ttl: settings.service_ttl.of(ports::split(service).0),
             }
         }
         Lookup::Query { query } => match registry.resolve_query(query) {
@@ -220,22 +235,24 @@ fn virtual_address(registry: &Registry, access: &Access, service: &str) -> Optio
     registry.virtual_address(&name).filter(|_| seen).map(IpAddr::from)
 }
 
-fn node_row(node: &Node) -> NodeRow<'_> {
-    NodeRow { name: node.name.as_str(), address: &node.address, meta: &node.meta }
+fn node_row<'a>(node: &'a Node, tag: Option<&str>) -> NodeRow<'a> {
+    let tagged = tag.and_then(|tag| node.tagged_addresses.get(tag)).filter(|address| !address.is_empty());
+    NodeRow { name: node.name.as_str(), address: tagged.unwrap_or(&node.address), meta: &node.meta }
 }
 
-fn instance_row(row: &HealthyInstance) -> InstanceRow<'_> {
+fn instance_row<'a>(row: &'a HealthyInstance, tag: Option<&str>) -> InstanceRow<'a> {
+    let tagged = tag.and_then(|tag| row.instance.tagged_addresses.get(tag));
     InstanceRow {
-        node: node_row(&row.node),
-        address: &row.instance.address,
-        port: row.instance.port,
+        node: node_row(&row.node, tag),
+        address: tagged.map_or(&*row.instance.address, |tagged| &tagged.address),
+        port: row.port,
         weight: row.weight,
     }
 }
 
 /// The nodes of the control nodes, each once; the rows are sorted by node.
-fn servers(healthy: &[HealthyInstance]) -> Vec<NodeRow<'_>> {
-    healthy.chunk_by(|one, two| one.node.name == two.node.name).map(|rows| node_row(&rows[0].node)).collect()
+fn servers<'a>(healthy: &'a [HealthyInstance], tag: Option<&str>) -> Vec<NodeRow<'a>> {
+    healthy.chunk_by(|one, two| one.node.name == two.node.name).map(|rows| node_row(&rows[0].node, tag)).collect()
 }
 
 fn names<'a>(registry: &'a Registry, access: &Access, address: IpAddr) -> Found<'a> {

@@ -12,7 +12,7 @@ use callboard_registry::prepared_query::Asker;
 
 use super::context::RegistryView;
 use super::find::{InstanceCache, find_rows};
-use super::message::{FoundRows, Question};
+use super::message::{Question, RowsByType};
 
 /// Handles the lookups of client agents, with the permissions of each agent's token.
 #[must_use]
@@ -27,11 +27,11 @@ pub fn name_lookup(acl: Arc<Acl>) -> NameLookup {
     })
 }
 
-fn find(seen: RegistryView, agent: Option<&NodeName>, question: Question) -> FoundRows {
+fn find(seen: RegistryView, agent: Option<&NodeName>, question: Question) -> RowsByType {
     let Question { lookup, only_passing, service_ttl, client } = question;
     let settings = Settings { service_ttl, ..Settings::default() };
     let mut rows = InstanceCache::new(seen, only_passing);
     let healthy = rows.healthy(&lookup);
-    let (asker, mut dice) = (Asker { agent, address: Some(client) }, fastrand::Rng::new());
-    find_rows(rows.seen(), &settings, &lookup, &healthy, asker, &mut dice).into()
+    let (asker, dice) = (Asker { agent, address: Some(client) }, fastrand::Rng::new());
+    RowsByType::new(|kind| find_rows(rows.seen(), &settings, &lookup, kind, &healthy, asker, &mut dice.clone()).into())
 }

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 use std::net::IpAddr;
 
-use callboard_proto::dns::{Found, InstanceRow, Lookup, NodeRow, Order, ServiceTtl};
+use callboard_proto::dns::{Found, InstanceRow, Lookup, NodeRow, Order, RecordType, ServiceTtl};
 use callboard_proto::text::{Meta, Text};
 use serde::{Deserialize, Serialize};
 
@@ -42,6 +42,43 @@ pub struct FoundInstance {
     address: Text,
     port: u16,
     weight: u16,
+}
+
+/// The response of a server. Earlier releases write and read only its first field.
+#[derive(Debug, Serialize)]
+pub(super) struct RowsByType {
+    main: FoundRows,
+    /// The rows for A and for AAAA questions, where tagged addresses make them differ.
+    tagged: [Option<FoundRows>; 2],
+}
+
+impl RowsByType {
+    pub(super) fn new(find: impl Fn(RecordType) -> FoundRows) -> RowsByType {
+        let main = find(RecordType::Any);
+        let tagged = [RecordType::A, RecordType::Aaaa].map(|kind| Some(find(kind)).filter(|rows| *rows != main));
+        RowsByType { main, tagged }
+    }
+
+    pub(super) fn decode(bytes: &[u8]) -> postcard::Result<RowsByType> {
+        let (main, rest) = postcard::take_from_bytes(bytes)?;
+        Ok(RowsByType { main, tagged: if rest.is_empty() { [None, None] } else { postcard::from_bytes(rest)? } })
+    }
+
+    pub(super) fn of(&self, record_type: RecordType) -> Found<'_> {
+        self.rows(record_type).as_found()
+    }
+
+    /// See [`FoundRows::still_in`].
+    pub(super) fn still_in(&self, later: &RowsByType) -> RowsByType {
+        RowsByType::new(|kind| self.rows(kind).still_in(later.rows(kind)))
+    }
+
+    fn rows(&self, record_type: RecordType) -> &FoundRows {
+        match (record_type, &self.tagged) {
+            (RecordType::A, [Some(rows), _]) | (RecordType::Aaaa, [_, Some(rows)]) => rows,
+            _ => &self.main,
+        }
+    }
 }
 
 impl FoundRows {

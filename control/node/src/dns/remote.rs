@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use quick_cache::unsync::Cache;
 use tracing::debug;
 
-use super::message::{FoundRows, Question};
+use super::message::{Question, RowsByType};
 use super::options::DnsOptions;
 
 /// The maximum number of names whose last rows are remembered.
@@ -33,7 +33,7 @@ type Rights = (SecretHash, Option<String>);
 
 /// The last response for a name.
 struct LastRows {
-    rows: Arc<FoundRows>,
+    rows: Arc<RowsByType>,
     asked: Instant,
     rights: Rights,
 }
@@ -52,7 +52,7 @@ impl Remote {
     }
 
     /// The rows for a name; `None` if no server responds and the name was not looked up before.
-    pub(super) async fn find(&self, options: &DnsOptions, lookup: &Lookup, client: IpAddr) -> Option<Arc<FoundRows>> {
+    pub(super) async fn find(&self, options: &DnsOptions, lookup: &Lookup, client: IpAddr) -> Option<Arc<RowsByType>> {
         let question = Question {
             lookup: lookup.clone(),
             only_passing: options.only_passing,
@@ -65,7 +65,7 @@ impl Remote {
             let (asked, rights) = (Instant::now(), self.rights());
             let rows = self.cluster.look_up(&token, &question).await;
             let rows = rows.map_err(|error| error.to_string());
-            match rows.and_then(|rows| postcard::from_bytes::<FoundRows>(&rows).map_err(|error| error.to_string())) {
+            match rows.and_then(|rows| RowsByType::decode(&rows).map_err(|error| error.to_string())) {
                 Ok(rows) => {
                     let rows = Arc::new(rows);
                     let mut last = self.last.lock();
@@ -81,7 +81,7 @@ impl Remote {
     }
 
     /// The last rows for a name. Those for a tag leave out the instances that the whole service has lost since.
-    fn remembered(&self, lookup: &Lookup) -> Option<Arc<FoundRows>> {
+    fn remembered(&self, lookup: &Lookup) -> Option<Arc<RowsByType>> {
         let rights = self.rights();
         let all = self.last.lock();
         let last = all.get(lookup).filter(|last| last.rights == rights)?;

@@ -13,7 +13,7 @@ use callboard_registry::prepared_query::Asker;
 use super::context::{Shared, Source};
 use super::counters::{DnsCounters, add};
 use super::find::{InstanceCache, find_rows};
-use super::message::FoundRows;
+use super::message::RowsByType;
 use super::options::DnsOptions;
 use super::remote::Remote;
 use super::wire::{Code, Head, Read, Rejected, Request, Writer, flag, read};
@@ -119,7 +119,7 @@ impl Responder {
         let healthy = self.rows.healthy(&asked.lookup);
         let asker = Asker { agent: options.node.as_ref(), address: Some(from) };
         let (seen, dice) = (self.rows.seen(), &mut self.random);
-        let found = find_rows(seen, &options.settings, &asked.lookup, &healthy, asker, dice);
+        let found = find_rows(seen, &options.settings, &asked.lookup, request.record_type, &healthy, asker, dice);
         match compose(&options, request, carrier, &asked, found, self.random.u64(..)) {
             Ok(reply) => {
                 self.send(request, carrier, reply);
@@ -130,10 +130,10 @@ impl Responder {
     }
 
     /// Responds to a message from rows that a server found.
-    pub(super) fn answer_from(&mut self, request: &Request<'_>, carrier: Carrier, rows: &FoundRows) -> Step {
+    pub(super) fn answer_from(&mut self, request: &Request<'_>, carrier: Carrier, rows: &RowsByType) -> Step {
         let options = self.options.clone();
         let asked = options.zone.lookup(&request.name);
-        match compose(&options, request, carrier, &asked, rows.as_found(), self.random.u64(..)) {
+        match compose(&options, request, carrier, &asked, rows.of(request.record_type), self.random.u64(..)) {
             Ok(reply) => {
                 self.send(request, carrier, reply);
                 Step::Send
@@ -150,18 +150,18 @@ impl Responder {
         let healthy = self.rows.healthy(&asked.lookup);
         let asker = Asker { agent: options.node.as_ref(), address: None };
         let (seen, dice) = (self.rows.seen(), &mut self.random);
-        let found = find_rows(seen, &options.settings, &asked.lookup, &healthy, asker, dice);
+        let found = find_rows(seen, &options.settings, &asked.lookup, record_type, &healthy, asker, dice);
         let random = self.random.u64(..);
         let query = Query { name: host, record_type, transport: Transport::Tcp, random, serial: serial() };
         answer(&options.zone, &options.settings, &query, &asked, found)
     }
 
     /// The records of a host name, from rows that a server found.
-    pub(super) fn own_records_from(&mut self, host: &str, record_type: RecordType, rows: &FoundRows) -> Reply {
+    pub(super) fn own_records_from(&mut self, host: &str, record_type: RecordType, rows: &RowsByType) -> Reply {
         let options = self.options.clone();
         let random = self.random.u64(..);
         let query = Query { name: host, record_type, transport: Transport::Tcp, random, serial: serial() };
-        answer(&options.zone, &options.settings, &query, &options.zone.lookup(host), rows.as_found())
+        answer(&options.zone, &options.settings, &query, &options.zone.lookup(host), rows.of(record_type))
     }
 
     /// Writes a response, truncated to fit, and counts it.
