@@ -3,6 +3,7 @@
 //! `cargo verify install` installs them, and `cargo verify interop` runs the tests. Each test writes
 //! a section of `control/docs/conformance/clients.md`.
 
+mod differential;
 mod discovery;
 mod envoy;
 mod go;

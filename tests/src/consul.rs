@@ -33,13 +33,19 @@ impl Consul {
     /// Starts an agent with further flags, such as `-hcl=…`.
     #[must_use]
     pub fn dev_with(flags: &[&str]) -> Self {
+        Self::adjusted(|command| command.args(flags))
+    }
+
+    /// Starts an agent with further flags or environment variables.
+    #[must_use]
+    pub fn adjusted(adjust: impl FnOnce(&mut Command) -> &mut Command) -> Self {
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, free_port()));
         let mut command = Command::new(needs::consul());
         command.args(ARGUMENTS).args(["-log-level=info", "-dns-port=-1", "-grpc-port=-1", "-serf-wan-port=-1"]);
         for (name, port) in [("http", address.port()), ("server", free_port()), ("serf-lan", free_port())] {
             command.arg(format!("-{name}-port={port}"));
         }
-        command.args(flags);
+        adjust(&mut command);
         let mut consul = Self { process: Process::start(&mut command), http: Http::new(address), command };
         consul.until_ready();
         consul
