@@ -15,12 +15,14 @@
 //! | `events`, `coordinates` | user events and network coordinates |
 //! | `node_port`, `readable_secrets` | the RPC port; the secrets of tokens |
 //! | `size` | large snapshots and files, the quota, the cost of a change among many rows |
+//! | `datacenters` | several linked clusters |
 //! | `upgrade` | data and clusters of released versions |
 
 mod agent_cache;
 mod client_agent;
 mod coordinates;
 mod cut_off;
+mod datacenters;
 mod dead_instances;
 mod decisions;
 mod default_ports;

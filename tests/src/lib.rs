@@ -34,6 +34,7 @@ pub mod change_cost;
 pub mod change_stream;
 pub mod conformance;
 pub mod consul;
+pub mod datacenter;
 pub mod description;
 pub mod disk;
 pub mod dns;

@@ -9,6 +9,7 @@ use arc_swap::ArcSwap;
 use callboard_cluster::Cluster;
 use callboard_cluster::acl::{Access, Acl, Secret, UnknownToken};
 use callboard_cluster::identity::Identity;
+use callboard_cluster::links::Links;
 use callboard_node::change_log::ChangeLog;
 use callboard_node::check::Checks;
 use callboard_node::connect::Authority;
@@ -38,6 +39,8 @@ pub type Reload = Arc<dyn Fn() -> Pin<Box<dyn Future<Output = Result<(), String>
 pub struct Parts {
     /// The registry.
     pub cluster: Cluster,
+    /// The links to other datacenters.
+    pub links: Links,
     /// The services and checks that are registered with this agent.
     pub local: LocalState,
     /// The checks that this node runs.
@@ -75,6 +78,7 @@ pub struct Api {
     /// A reference to this API, for responses that outlive their request.
     me: Weak<Api>,
     pub(crate) cluster: Cluster,
+    pub(crate) links: Links,
     pub(crate) local: LocalState,
     pub(crate) checks: Checks,
     pub(crate) sessions: Sessions,
@@ -109,6 +113,7 @@ impl Api {
         Arc::new_cyclic(|me| Api {
             me: me.clone(),
             cluster,
+            links: parts.links,
             local,
             checks,
             sessions,

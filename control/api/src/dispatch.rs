@@ -20,11 +20,12 @@ use hyper::body::Incoming;
 use percent_encoding::percent_decode_str;
 
 use crate::catch_up::catch_up;
+use crate::forward::forward;
 use crate::relay::{AnsweredBy, answered_by, relay};
 use crate::reply::{self, Failure, Response};
-use crate::request::{Call, FromAgent};
+use crate::request::{Call, FromAgent, FromLink};
 use crate::request_body::RequestBody;
-use crate::route::{Operation, Route};
+use crate::route::{Operation, Place, Route};
 use crate::{Api, absent, browser_guard, change_stream, route_table, server_read, tenancy};
 
 const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
@@ -97,6 +98,7 @@ async fn answer(
         .is_some_and(|name| name.as_bytes().starts_with(crate::request::GO_CLIENT.as_bytes()));
     let accept_changes = accepted.is_some_and(change_stream::is_accepted);
     let agent = parts.extensions.get::<FromAgent>().map(|FromAgent(node)| node.clone());
+    let is_from_link = parts.extensions.get::<FromLink>().is_some();
     let token = if api.acl.is_enabled() { token(&parts.headers) } else { None };
     if let Err(failure) = admit(api, &parts, peer, token.as_ref()) {
         return (None, with_common_headers(api, failure.into_response()));
@@ -149,6 +151,7 @@ async fn answer(
                     token,
                     body: body.take(),
                     agent,
+                    is_from_link,
                     unknown: Vec::new(),
                 };
                 let answer = run(&mut call, entry.route, operation, method, &target).await;
@@ -170,8 +173,12 @@ async fn run(
     method: Method,
     target: &str,
 ) -> Result<Response, Failure> {
-    if !operation.is_local {
-        call.params.all("dc").chain(call.params.all("datacenter")).try_for_each(|name| call.check_datacenter(name))?;
+    if operation.place == Place::Local {
+        if call.is_from_link {
+            return Err(Failure::Forbidden("Permission denied: other datacenters cannot call this route".to_owned()));
+        }
+    } else if let Some(datacenter) = call.other_datacenter() {
+        return Box::pin(forward(call, &datacenter, method, target, None)).await;
     }
     let by = match call.agent {
         None => answered_by(call.api, route.path, &method, &call.params),
@@ -179,7 +186,7 @@ async fn run(
     };
     // Boxed, because the state of the largest branch is copied for every request.
     match by {
-        AnsweredBy::Leader => Box::pin(relay(call, method, target)).await,
+        AnsweredBy::Leader => Box::pin(relay(call, method, target, None)).await,
         AnsweredBy::Server => Box::pin(server_read::read(call, target)).await,
         AnsweredBy::ThisNode => {
             let writes = is_write(&method);
@@ -187,7 +194,12 @@ async fn run(
                 call.note_undeclared(route, operation).await?;
             }
             catch_up(call, route.path, writes).await?;
-            let mut response = (operation.run)(call).await.unwrap_or_else(Failure::into_response);
+            let mut response = match (operation.run)(call).await {
+                Err(Failure::Elsewhere { datacenter, body }) => {
+                    return Box::pin(forward(call, &datacenter, method, target, Some(body))).await;
+                }
+                answer => answer.unwrap_or_else(Failure::into_response),
+            };
             call.report_unknown(&mut response);
             Ok(response)
         }

@@ -45,6 +45,7 @@ impl AccessControl for Api {
             token: Some(token),
             body: None,
             agent: None,
+            is_from_link: false,
             unknown: Vec::new(),
         };
         let own = self.node_of(agent);

@@ -18,6 +18,8 @@ mod change_stream;
 pub mod console;
 mod dispatch;
 mod for_agents;
+mod for_links;
+mod forward;
 mod gzip;
 mod handlers;
 mod header_timer;

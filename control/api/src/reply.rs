@@ -62,6 +62,9 @@ pub(crate) enum Failure {
     /// The request names another datacenter.
     #[error("No path to datacenter")]
     Datacenter,
+    /// The body names another datacenter, to which `dispatch` forwards the request.
+    #[error("No path to datacenter")]
+    Elsewhere { datacenter: String, body: bytes::Bytes },
     /// The request is rejected with a text that clients know. Consul sends these with status 500.
     #[error("{0}")]
     Refused(String),
@@ -136,7 +139,7 @@ impl Failure {
             Failure::NeedsUpgrade => StatusCode::CONFLICT,
             Failure::TooLarge(_) => StatusCode::PAYLOAD_TOO_LARGE,
             Failure::Incomplete(_) => StatusCode::REQUEST_TIMEOUT,
-            Failure::Datacenter | Failure::Refused(_) => StatusCode::INTERNAL_SERVER_ERROR,
+            Failure::Datacenter | Failure::Elsewhere { .. } | Failure::Refused(_) => StatusCode::INTERNAL_SERVER_ERROR,
             Failure::Cluster(error) => match error {
                 callboard_cluster::Error::Refused(
                     Refusal::UnknownInstance(_)

@@ -56,6 +56,8 @@ pub(crate) struct Call<'a> {
     pub(crate) body: Option<RequestBody>,
     /// The node of the client agent that passed the request on.
     pub(crate) agent: Option<NodeName>,
+    /// Whether a server of another datacenter passed the request on.
+    pub(crate) is_from_link: bool,
     /// The unknown fields and parameters that were found so far; see [`crate::unknown_input`].
     pub(crate) unknown: Vec<String>,
 }
@@ -63,6 +65,10 @@ pub(crate) struct Call<'a> {
 /// Marks a request that a client agent passed on, with its node.
 #[derive(Clone)]
 pub(crate) struct FromAgent(pub(super) NodeName);
+
+/// Marks a request that came over a link.
+#[derive(Clone)]
+pub(crate) struct FromLink;
 
 impl Call<'_> {
     /// The options that every read accepts.
@@ -75,6 +81,18 @@ impl Call<'_> {
             options.near = Some(self.asked_node().to_string());
         }
         Ok(options)
+    }
+
+    /// The datacenter that the query names, in lower case, unless it is this one.
+    pub(crate) fn other_datacenter(&self) -> Option<String> {
+        let mut names = self.params.all("dc").chain(self.params.all("datacenter"));
+        names.find(|name| self.check_datacenter(name).is_err()).map(str::to_ascii_lowercase)
+    }
+
+    /// Ends the handler if the body names another datacenter, so that the request is forwarded there.
+    pub(crate) fn stay_in(&self, datacenter: &str, body: &Bytes) -> Result<(), Failure> {
+        let elsewhere = |_| Failure::Elsewhere { datacenter: datacenter.to_ascii_lowercase(), body: body.clone() };
+        self.check_datacenter(datacenter).map_err(elsewhere)
     }
 
     /// Rejects any datacenter but this one; an empty name means this one.

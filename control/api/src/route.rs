@@ -38,6 +38,15 @@ impl Verb {
     }
 }
 
+/// Where an operation runs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Place {
+    /// At the asked node, whatever `?dc=` says. Other datacenters cannot call it.
+    Local,
+    /// In the datacenter that the request names.
+    Named,
+}
+
 /// One method of a path: its handler and its description.
 #[derive(Clone, Copy)]
 pub(crate) struct Operation {
@@ -54,8 +63,7 @@ pub(crate) struct Operation {
     pub(crate) also: &'static [&'static str],
     /// Whether Consul does not have this operation.
     pub(crate) is_extension: bool,
-    /// Whether the operation ignores `?dc=`. Consul forwards all others to the datacenter that the request names.
-    pub(crate) is_local: bool,
+    pub(crate) place: Place,
 }
 
 impl Operation {
@@ -64,7 +72,18 @@ impl Operation {
         // A write has a body unless it declares that it has none.
         let body = if matches!(verb, Verb::Put | Verb::Post) { Body::Unstated } else { Body::Empty };
         let (answer, also) = (Body::Unstated, &[] as &[&str]);
-        Operation { verb, about, run, argument, parameters, body, answer, also, is_extension: false, is_local: false }
+        Operation {
+            verb,
+            about,
+            run,
+            argument,
+            parameters,
+            body,
+            answer,
+            also,
+            is_extension: false,
+            place: Place::Named,
+        }
     }
 
     /// Names the path's argument.
@@ -94,7 +113,7 @@ impl Operation {
 
     /// Marks an operation that ignores `?dc=`.
     pub(crate) const fn local(self) -> Operation {
-        Operation { is_local: true, ..self }
+        Operation { place: Place::Local, ..self }
     }
 
     /// Marks an operation that Consul does not have.

@@ -28,7 +28,7 @@ const ANSWER_MAX: Duration = Duration::from_secs(30);
 /// Parameters on which the response does not depend.
 const PASSING: [&str; 8] = ["index", "wait", "token", "cached", "stale", "consistent", "leader", "max_stale"];
 /// Parameters that filter, sort or format the rows of a response, and leave its index as it is.
-const FORM: [&str; 10] = ["raw", "pretty", "passing", "tag", "filter", "near", "node-meta", "dc", "ns", "partition"];
+const FORM: [&str; 9] = ["raw", "pretty", "passing", "tag", "filter", "near", "node-meta", "ns", "partition"];
 const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
 
 /// Forwards a read to a server. `target` is the path and the query as received.

@@ -124,7 +124,7 @@ const HINTS: [(&str, &str); 7] = [
     ("ACL not found", "the token is mistyped, expired or of another cluster; `callboard doctor` shows what sets it"),
     ("lacks permission", "set a token with this permission by -token-file or CONSUL_HTTP_TOKEN"),
     ("No cluster leader", "`callboard status` shows which servers are missing"),
-    ("No path to datacenter", "a cluster is one datacenter; `callboard catalog datacenters` prints its name"),
+    ("No path to datacenter", "`callboard catalog datacenters` prints the linked datacenters"),
     ("Unknown service ID", "`callboard services get SERVICE` shows ids and nodes; run the command on that node"),
     ("Unknown check ID", "`callboard checks list` shows ids and nodes; run the command on that node"),
 ];

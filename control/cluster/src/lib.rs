@@ -25,6 +25,7 @@ pub mod identity;
 mod leader_forwarding;
 mod leader_memory;
 mod leader_request;
+pub mod links;
 mod lock_delay;
 mod log_entry;
 mod machine;

@@ -6,12 +6,13 @@ use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
 use std::path::Path;
 
 /// The files of a data directory, by name; those of the Raft log by their prefix.
-const OWN: [&str; 11] = [
+const OWN: [&str; 12] = [
     "log.redb",
     "lock",
     "cluster-id",
     "client-agent.json",
     "members.json",
+    "datacenters.json",
     "raft",
     "gossip.keys",
     "acl-tokens.json",

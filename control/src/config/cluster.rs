@@ -12,6 +12,7 @@ use super::error::{ConfigError, invalid};
 use super::file::FileConfig;
 use super::parse::positive;
 use super::sections::AutopilotKeys;
+use super::wan::WanSettings;
 
 /// The default pause between two attempts to join.
 const RETRY_INTERVAL: Duration = Duration::from_secs(30);
@@ -37,6 +38,8 @@ pub struct ClusterSettings {
     pub retry_interval: Duration,
     /// The number of attempts after which the node stops; `None` retries for ever.
     pub retry_max: Option<u64>,
+    /// The links to other datacenters.
+    pub wan: WanSettings,
     /// Whether network coordinates are computed.
     pub coordinates: bool,
     /// The time after which a failed node is removed.
@@ -97,6 +100,7 @@ impl ClusterSettings {
             retry_join: file.retry_join.clone(),
             retry_interval: positive("retry_interval", file.retry_interval, RETRY_INTERVAL)?,
             retry_max: file.retry_max.filter(|tries| *tries > 0),
+            wan: WanSettings::resolve(file)?,
             coordinates: !file.disable_coordinates.unwrap_or(false),
             reconnect_timeout,
             leave_on_terminate: file.leave_on_terminate.unwrap_or(!server),

@@ -49,12 +49,14 @@ keys! {
         pub(super) bind_addr: Option<String>,
         /// The address by which other nodes reach this one. Default: `bind_addr`, or an address of the host.
         pub(super) advertise_addr: Option<String>,
-        /// The tagged address `wan` of this node. Default: the advertised address.
+        /// The address by which other datacenters reach this node, and its tagged address `wan`. Default: the advertised address.
         pub(super) advertise_addr_wan: Option<String>,
         /// The addresses of HTTP, DNS and gRPC, separated by spaces. Default: `"127.0.0.1"`.
         pub(super) client_addr: Option<String>,
         /// The address of the gossip port. Default: as `bind_addr`.
         pub(super) serf_lan: Option<String>,
+        /// The address of the port for other datacenters. Default: as `bind_addr`.
+        pub(super) serf_wan: Option<String>,
         /// Addresses that replace `client_addr` for one interface.
         pub(super) addresses: AddressKeys,
         /// The ports. 0 picks a free one, and -1 turns a port for clients off.
@@ -127,6 +129,12 @@ keys! {
         pub(super) retry_join: Vec<String>,
         /// The longest pause between two attempts to join. Default: `"30s"`.
         pub(super) retry_interval: Option<GoDuration>,
+        /// Addresses or DNS names of servers in other datacenters, tried whenever their datacenter has no link.
+        pub(super) retry_join_wan: Vec<String>,
+        /// The same as `retry_join_wan`.
+        pub(super) start_join_wan: Vec<String>,
+        /// The longest pause between two attempts to join another datacenter. Default: `"30s"`.
+        pub(super) retry_interval_wan: Option<GoDuration>,
         /// The number of attempts after which the node stops; 0 is unlimited. Default: `0`.
         pub(super) retry_max: Option<u64>,
         /// Turns off the estimates of round trip times. Default: `false`.
@@ -224,7 +232,7 @@ keys! {
         enable_syslog: "the log goes to standard error, from where the service manager takes it",
         experiments: "there are no experiments",
         gossip_lan: OWN_GOSSIP,
-        gossip_wan: ONE_DATACENTER,
+        gossip_wan: "datacenters do not gossip",
         license_path: COMMERCIAL,
         locality: COMMERCIAL,
         partition: COMMERCIAL,
@@ -238,22 +246,18 @@ keys! {
         raft_snapshot_interval: OWN_LOG,
         raft_snapshot_threshold: OWN_LOG,
         raft_trailing_logs: OWN_LOG,
-        reconnect_timeout_wan: ONE_DATACENTER,
+        reconnect_timeout_wan: "a datacenter stays until force-leave -wan",
         rejoin_after_leave: "use retry_join to join again after leaving",
         reporting: NO_CALL_HOME,
-        retry_interval_wan: ONE_DATACENTER,
-        retry_join_wan: ONE_DATACENTER,
-        retry_max_wan: ONE_DATACENTER,
+        retry_max_wan: "a server never stops because of another datacenter",
         revision: OWN_BUILD,
         rpc: "blocking queries always use change notifications",
         segment: COMMERCIAL,
         segments: COMMERCIAL,
         serf_lan_allowed_cidrs: "set encrypt to protect gossip",
-        serf_wan: ONE_DATACENTER,
-        serf_wan_allowed_cidrs: ONE_DATACENTER,
+        serf_wan_allowed_cidrs: "restrict ports.serf_wan with a firewall, or with TLS",
         server_rejoin_age_max: "a server can rejoin after any time",
         snapshot_agent: COMMERCIAL,
-        start_join_wan: ONE_DATACENTER,
         sync_coordinate_interval_min: OWN_GOSSIP,
         sync_coordinate_rate_target: OWN_GOSSIP,
         syslog_facility: "the log goes to standard error, from where the service manager takes it",

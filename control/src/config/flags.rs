@@ -121,9 +121,21 @@ pub struct AgentFlags {
     /// Gossip port [default: 8301]
     #[arg(long = "serf-lan-port", value_name = "PORT")]
     pub serf_lan_port: Option<i64>,
-    /// Gossip port shown to other datacenters [default: 8302]
+    /// Port for links from other datacenters [default: 8302]
     #[arg(long = "serf-wan-port", allow_negative_numbers = true, value_name = "PORT")]
     pub serf_wan_port: Option<i64>,
+    /// Address of the port for other datacenters [default: as -bind]
+    #[arg(long = "serf-wan-bind", value_name = "ADDRESS")]
+    pub serf_wan_bind: Option<String>,
+    /// Longest pause between two attempts to join another datacenter [default: 30s]
+    #[arg(long = "retry-interval-wan", value_name = "DURATION")]
+    pub retry_interval_wan: Option<String>,
+    /// Address of a server in another datacenter; may be repeated
+    #[arg(long = "retry-join-wan", value_name = "ADDRESS")]
+    pub retry_join_wan: Vec<String>,
+    /// The same as -retry-join-wan
+    #[arg(long = "join-wan", value_name = "ADDRESS")]
+    pub join_wan: Vec<String>,
     /// Address of a node to join at start, for example 10.0.0.5; may be repeated
     #[arg(long, value_name = "ADDRESS")]
     pub join: Vec<String>,
@@ -182,20 +194,8 @@ pub struct AgentFlags {
 #[command(rename_all = "kebab-case")]
 pub struct UnneededFlags {
     /// Ignored: only one datacenter is supported
-    #[arg(long = "join-wan", hide = true)]
-    join_wan: Vec<String>,
-    /// Ignored: only one datacenter is supported
-    #[arg(long = "retry-join-wan", hide = true)]
-    retry_join_wan: Vec<String>,
-    /// Ignored: only one datacenter is supported
-    #[arg(long = "retry-interval-wan", hide = true)]
-    retry_interval_wan: Option<String>,
-    /// Ignored: only one datacenter is supported
     #[arg(long = "retry-max-wan", hide = true)]
     retry_max_wan: Option<i64>,
-    /// Ignored: only one datacenter is supported
-    #[arg(long = "serf-wan-bind", hide = true)]
-    serf_wan_bind: Option<String>,
     /// Ignored: only one datacenter is supported
     #[arg(long = "primary-gateway", hide = true)]
     primary_gateway: Vec<String>,
@@ -264,6 +264,8 @@ impl AgentFlags {
             "node_name": self.node, "node_id": self.node_id, "node_meta": meta, "datacenter": self.datacenter,
             "domain": self.domain, "alt_domain": self.alt_domain, "bind_addr": self.bind,
             "advertise_addr": self.advertise, "advertise_addr_wan": self.advertise_wan,
+            "start_join_wan": self.join_wan, "retry_join_wan": self.retry_join_wan,
+            "retry_interval_wan": self.retry_interval_wan, "serf_wan": self.serf_wan_bind,
             "serf_lan": self.serf_lan_bind, "client_addr": self.client, "data_dir": self.data_dir,
             "pid_file": self.pid_file,
             "ports": {
@@ -299,9 +301,8 @@ impl AgentFlags {
 impl UnneededFlags {
     fn tree(&self) -> Value {
         json!({
-            "start_join_wan": some(&self.join_wan), "retry_join_wan": some(&self.retry_join_wan),
-            "retry_interval_wan": self.retry_interval_wan, "retry_max_wan": self.retry_max_wan,
-            "serf_wan": self.serf_wan_bind, "primary_gateways": some(&self.primary_gateway),
+            "retry_max_wan": self.retry_max_wan,
+            "primary_gateways": some(&self.primary_gateway),
             "disable_host_node_id": self.disable_host_node_id, "enable_syslog": self.syslog, "ui_dir": self.ui_dir,
             "ui_content_path": self.ui_content_path, "protocol": self.protocol, "raft_protocol": self.raft_protocol,
             "segment": self.segment,

@@ -35,6 +35,7 @@ mod template;
 #[cfg(test)]
 mod tests;
 mod tls;
+mod wan;
 mod watches;
 
 pub use acl::AclConfig;
@@ -50,3 +51,4 @@ pub use net::{Address, NetSettings, PortRange, SocketRights};
 pub use settings::Config;
 pub use telemetry::TelemetrySettings;
 pub use tls::{TlsInterface, TlsSettings, TlsVersion};
+pub use wan::WanSettings;

@@ -65,6 +65,8 @@ pub struct NetSettings {
     pub advertise: IpAddr,
     /// The address shown to other datacenters.
     pub advertise_wan: IpAddr,
+    /// The address of the port for other datacenters.
+    pub bind_wan: IpAddr,
     /// The addresses for clients.
     pub client: Vec<IpAddr>,
     /// The HTTP addresses; empty disables HTTP.
@@ -124,6 +126,7 @@ impl NetSettings {
             bind,
             bind_gossip: one("serf_lan", file.serf_lan.as_deref(), bind, host)?,
             advertise,
+            bind_wan: one("serf_wan", file.serf_wan.as_deref(), bind, host)?,
             advertise_wan: one("advertise_addr_wan", file.advertise_addr_wan.as_deref(), advertise, host)?,
             http: serve("http", &file.addresses.http, port("ports.http", ports.http, Some(8500))?)?,
             https: serve("https", &file.addresses.https, port("ports.https", ports.https, None)?)?,

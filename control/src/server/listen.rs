@@ -140,7 +140,7 @@ fn listen_if_free(addresses: &[SocketAddr]) -> Vec<TcpListener> {
 }
 
 /// Listens with a backlog that is large enough for all clients to reconnect at once.
-fn listen(address: SocketAddr) -> io::Result<TcpListener> {
+pub(super) fn listen(address: SocketAddr) -> io::Result<TcpListener> {
     let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
     // The port can be bound again at once after a restart.
     socket.set_reuseaddr(true)?;

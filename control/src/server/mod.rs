@@ -17,6 +17,7 @@ mod self_registration;
 pub(crate) mod service_manager;
 mod settings;
 mod start;
+mod wan;
 mod watches;
 
 pub use process::{LogLevel, Process};

@@ -47,7 +47,7 @@ pub(super) fn identity(
         grpc_ports: (port(grpc.0), port(grpc.1)),
         server_port: local.rpc.port(),
         serf_port: local.gossip.port(),
-        serf_wan_port: net.serf_wan_port,
+        serf_wan_port: local.wan_port,
         row: ArcSwap::from_pointee(with_meta(row, &config.node_meta)),
         settings: ArcSwap::from_pointee(settings::shown(config)),
         dev: config.dev,

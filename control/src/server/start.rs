@@ -9,6 +9,8 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use callboard_api::{Api, HttpListener, Parts, routes, serve};
 use callboard_cluster::acl::Acl;
+use callboard_cluster::links::Links;
+use callboard_cluster::sockets::Listener;
 use callboard_cluster::tls::{Purpose, Tls};
 use callboard_cluster::{Cluster, RpcHandlers, RpcTls, acl, expire_decisions, private_files, retry_join, tls};
 use callboard_consensus::Role;
@@ -45,7 +47,7 @@ use crate::error::Error;
 use crate::server::listen::Listeners;
 use crate::server::reload::Reloader;
 use crate::server::watches::Watches;
-use crate::server::{service_manager, settings};
+use crate::server::{service_manager, settings, wan};
 
 /// A running control node.
 pub struct Server {
@@ -91,8 +93,11 @@ impl Server {
         let between = options::between_nodes(&config)?;
         let rpc_tls = between.clone().map(|tls| RpcTls::new(tls, &options::server_name(&config))).transpose();
         let rpc_tls = rpc_tls.map_err(Error::ServerName)?;
-        let options = cluster_options(&config, listeners.rpc, listeners.gossip, rpc_tls, acl.tokens())?;
+        let wan_port = wan::open(&config);
+        let mut options = cluster_options(&config, listeners.rpc, listeners.gossip, rpc_tls, acl.tokens())?;
+        options.network.wan_port = wan_port.as_ref().map_or(config.net.serf_wan_port, Listener::port);
         let (cluster, rpc) = Cluster::start(options).await?;
+        let links = Links::new(cluster.clone(), wan::link_options(&config, &wan_port, between.clone()));
         let acl = Arc::new(acl.in_cluster(cluster.clone()));
         // The first start has created files.
         secure_data_folder(&config);
@@ -153,6 +158,7 @@ impl Server {
         let changes = ChangeLog::default();
         let api = Api::new(Parts {
             cluster: cluster.clone(),
+            links: links.clone(),
             local: local.clone(),
             checks: checks.clone(),
             sessions: sessions.clone(),
@@ -193,6 +199,10 @@ impl Server {
         }
         if !config.cluster.retry_join.is_empty() {
             tasks.spawn(join_or_stop(cluster.clone(), config.cluster.clone(), stop.clone()));
+        }
+        if let Ok(port) = wan_port {
+            tasks.spawn(links.clone().serve(Box::new(port), vec![api.clone()], stop.clone()));
+            tasks.spawn(links.clone().run(stop.clone()));
         }
         tasks.spawn(keep_registered(
             cluster.clone(),

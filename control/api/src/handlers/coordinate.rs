@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use callboard_cluster::acl::{Access, Denial};
-use callboard_cluster::identity::CONSUL_SERVICE;
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::coordinate::{AREA_WAN, CoordinateShown, CoordinateUpdate, DatacenterMap};
 use callboard_proto::api::query::ReadOptions;
 use callboard_proto::api::valid;
+use callboard_proto::coordinate::{Coordinate, DIMENSIONS};
 use callboard_proto::filter::Filter;
 use callboard_proto::text::Text;
-use callboard_proto::{Index, NodeName, ServiceName};
+use callboard_proto::{Index, NodeName};
 use callboard_registry::{Command, NodeCoordinate, Registry, Topic};
 
 use crate::blocking_query::read;
@@ -62,20 +62,26 @@ fn shown(row: &NodeCoordinate) -> CoordinateShown {
     CoordinateShown { node: node.clone(), segment: segment.clone(), coord: *coordinate }
 }
 
-/// The servers of the only datacenter. Distances between datacenters are not measured.
+/// The servers of each datacenter. This one is at the origin, and each other one as far away as its round trip is long.
+/// Distances between two others are not measured.
 fn datacenters(call: &Call<'_>) -> Result<Response, Failure> {
-    let registry = call.api.cluster.registry();
-    let servers = ServiceName::parse(CONSUL_SERVICE).map_err(|error| Failure::BadRequest(error.to_string()))?;
-    let mut coordinates: Vec<CoordinateShown> = registry
-        .service(&servers)
-        .map(|(node, _)| match registry.coordinate_of(&node.name) {
-            Some(row) => shown(row),
-            None => CoordinateShown { node: node.name.clone(), segment: Text::default(), coord: Default::default() },
-        })
-        .collect();
-    coordinates.dedup_by(|one, other| one.node == other.node);
-    let map = DatacenterMap { datacenter: call.api.datacenter().clone(), area_id: AREA_WAN.into(), coordinates };
-    Ok(json(&[map], call.pretty()))
+    let links = &call.api.links;
+    let others = links.all().into_iter().map(|link| (link.datacenter, link.servers, link.round_trip));
+    let mut maps = Vec::new();
+    for (place, (name, servers, round_trip)) in
+        others.chain([(links.own().to_owned(), links.own_servers(), None)]).enumerate()
+    {
+        let mut point = [0.0; DIMENSIONS];
+        point[place % DIMENSIONS] = round_trip.unwrap_or_default().as_secs_f64();
+        let origin = Coordinate::default();
+        let coord = Coordinate::new(point, origin.error(), 0.0, origin.height())
+            .map_err(|error| Failure::Refused(error.to_string()))?;
+        let nodes = servers.iter().filter_map(|server| NodeName::parse(&server.name).ok());
+        let coordinates = nodes.map(|node| CoordinateShown { node, segment: Text::default(), coord }).collect();
+        maps.push(DatacenterMap { datacenter: name.into(), area_id: AREA_WAN.into(), coordinates });
+    }
+    maps.sort_by(|one, other| one.datacenter.cmp(&other.datacenter));
+    Ok(json(&maps, call.pretty()))
 }
 
 /// Coordinates of nodes.
@@ -155,7 +161,7 @@ async fn node(call: &Call<'_>) -> Result<Response, Failure> {
 async fn update(call: &mut Call<'_>) -> Result<Response, Failure> {
     let body = call.body(BODY_MAX).await?;
     let CoordinateUpdate { node, segment, coord: coordinate, datacenter } = call.decode(&body)?;
-    call.check_datacenter(&datacenter)?;
+    call.stay_in(&datacenter, &body)?;
     let node = node_name(node.as_str())?;
     let segment = valid::text("Segment", &segment, SEGMENT_MAX)?;
     call.permit(Resource::Node, node.as_str(), Level::Write)?;

@@ -70,7 +70,7 @@ impl Gossip {
 }
 
 /// Resolves `host`, `host:port` or an IP address; `port` is the default port.
-async fn resolve(text: &str, port: u16) -> Result<Vec<SocketAddr>, JoinError> {
+pub(crate) async fn resolve(text: &str, port: u16) -> Result<Vec<SocketAddr>, JoinError> {
     let text = text.trim();
     if let Ok(address) = text.parse::<SocketAddr>() {
         return Ok(vec![address]);

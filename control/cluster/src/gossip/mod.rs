@@ -11,7 +11,7 @@ mod foca_config;
 #[cfg(feature = "testing")]
 pub(crate) mod fuzz;
 mod handle;
-mod join;
+pub(crate) mod join;
 mod keyring;
 mod keyring_operation;
 mod member_info;

@@ -7,7 +7,7 @@ use rustls::server::ParsedCertificate;
 
 /// The requests that a caller may send.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Role {
+pub(crate) enum Role {
     /// Everything: the certificate is that of a server, or the settings do not require one.
     Server,
     /// Only the requests that a client agent needs.
@@ -23,7 +23,7 @@ pub(super) struct Caller {
 
 impl Role {
     /// The role that a certificate of a trusted CA shows: only a server's is valid for `server`.
-    pub(super) fn of(certificate: Option<&CertificateDer<'_>>, server: &ServerName<'_>) -> Role {
+    pub(crate) fn of(certificate: Option<&CertificateDer<'_>>, server: &ServerName<'_>) -> Role {
         let is_server = |certificate: &CertificateDer<'_>| {
             let parsed = ParsedCertificate::try_from(certificate);
             parsed.is_ok_and(|parsed| rustls::client::verify_server_name(&parsed, server).is_ok())

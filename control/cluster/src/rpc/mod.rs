@@ -27,14 +27,14 @@
 pub(crate) type Connection = Box<dyn crate::sockets::Stream>;
 
 mod answer;
-mod caller;
+pub(crate) mod caller;
 mod client;
 mod connections;
 mod convert;
 mod handlers;
 mod multiplexed;
 mod pooled;
-mod refusals;
+pub(crate) mod refusals;
 mod serve;
 mod streamed;
 mod tls;

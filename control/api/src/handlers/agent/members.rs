@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use callboard_cluster::identity::VERSION;
-use callboard_cluster::{Member, MemberInfo, MemberRole, MemberStatus};
+use callboard_cluster::{MemberInfo, MemberRole, MemberStatus};
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::filter::Document;
 use callboard_proto::filter::shapes::Members;
@@ -113,6 +113,34 @@ pub(crate) fn own(api: &Api) -> Value {
     shown(api, info, status)
 }
 
+/// The servers of all datacenters, with their node names. A client agent knows those of its own datacenter.
+fn wan_members(api: &Api) -> Vec<(String, Value)> {
+    let (links, members) = (&api.links, api.cluster.members());
+    let others = links.all().into_iter().map(|link| (link.datacenter, link.servers, link.error.is_none()));
+    let mut rows = Vec::new();
+    for (datacenter, servers, is_reached) in
+        std::iter::once((links.own().to_owned(), links.own_servers(), true)).chain(others)
+    {
+        for server in servers {
+            let own = members.get(&server.name).filter(|_| datacenter == links.own()).map(|member| &member.info);
+            let info = MemberInfo {
+                name: format!("{}.{datacenter}", server.name),
+                node_id: server.id,
+                datacenter: datacenter.clone(),
+                gossip: server.address,
+                rpc: own.map_or(server.address, |own| own.rpc),
+                wan_port: server.address.port(),
+                raft_id: own.map_or(0, |own| own.raft_id),
+                role: own.map_or(MemberRole::Server { bootstrap: false, expect: 0 }, |own| own.role),
+                incarnation: 0,
+            };
+            let status = if server.is_up && is_reached { MemberStatus::Alive } else { MemberStatus::Failed };
+            rows.push((server.name, shown(api, &info, status)));
+        }
+    }
+    rows
+}
+
 fn members(call: &Call<'_>) -> Result<Response, Failure> {
     if let Some(segment) = call.params.filled("segment").filter(|segment| *segment != "_all") {
         let text = format!("Invalid segment: {:?} - there is only the default network segment", clip(segment));
@@ -121,23 +149,21 @@ fn members(call: &Call<'_>) -> Result<Response, Failure> {
     let access = call.access()?;
     let members = call.api.cluster.members();
     let wan = flag(call, "wan");
-    // In the wide-area pool, a node knows the servers of its own datacenter.
-    let asked: Vec<&Member> = members.iter().filter(|member| !wan || member.info.is_server()).collect();
-    let may = |member: &&&Member| access.may(Resource::Node, member.name.as_str(), Level::Read);
     let filter = filter::<Document<Members>>(&call.read_options()?)?;
+    let asked: Vec<(String, Value)> = match wan {
+        true => wan_members(call.api),
+        false => members
+            .iter()
+            .map(|member| (member.info.name.clone(), shown(call.api, &member.info, member.status)))
+            .collect(),
+    };
+    let count = asked.len();
     let seen: Vec<Value> = asked
-        .iter()
-        .filter(may)
-        .map(|member| {
-            let mut row = shown(call.api, &member.info, member.status);
-            if wan {
-                row["Name"] = json!(format!("{}.{}", member.info.name, member.info.datacenter));
-                row["Port"] = json!(member.info.wan_port);
-            }
-            row
-        })
+        .into_iter()
+        .filter(|(node, _)| access.may(Resource::Node, node, Level::Read))
+        .map(|(_, row)| row)
         .collect();
-    let left_out = seen.len() < asked.len();
+    let left_out = seen.len() < count;
     let members: Vec<Value> = seen.into_iter().filter(|row| filter.matches(&Document::of(row))).collect();
     let mut response = reply::json(&members, call.pretty());
     if left_out {
@@ -150,7 +176,7 @@ async fn join(call: &Call<'_>) -> Result<Response, Failure> {
     call.permit(Resource::Agent, call.api.identity.node_name.as_str(), Level::Write)?;
     let address = call.argument("Missing address")?;
     if flag(call, "wan") {
-        return Err(Failure::Refused("only one datacenter is supported; join without ?wan".to_owned()));
+        return call.api.links.join(address).await.map(|_| reply::empty()).map_err(Failure::Refused);
     }
     call.api.cluster.gossip().join(address).await.map_err(|error| Failure::Refused(error.to_string()))?;
     Ok(reply::empty())
@@ -169,6 +195,9 @@ async fn force_leave(call: &Call<'_>) -> Result<Response, Failure> {
     let mut name = call.argument("Missing node name")?;
     if flag(call, "wan") {
         // Names in the wide-area pool end with the datacenter.
+        if name.rsplit_once('.').is_some_and(|(node, datacenter)| call.api.links.force_leave(datacenter, node)) {
+            return Ok(reply::empty());
+        }
         name = name.strip_suffix(&format!(".{}", call.api.datacenter())).unwrap_or(name);
     }
     let result = call.api.cluster.force_leave(name, flag(call, "prune")).await;

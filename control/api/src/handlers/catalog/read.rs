@@ -75,7 +75,9 @@ pub(crate) const ROUTES: &[Route] = &[
 ];
 
 fn datacenters(call: &Call<'_>) -> Result<Response, Failure> {
-    let mut response = json(&[call.api.datacenter()], call.pretty());
+    let others = call.api.links.all().into_iter().map(|link| link.datacenter);
+    let names: Vec<String> = std::iter::once(call.api.datacenter().to_string()).chain(others).collect();
+    let mut response = json(&names, call.pretty());
     if call.params.has("cached") {
         stamp_cache(&mut response, call);
     }

@@ -1,0 +1,90 @@
+//! Forwards a request to another datacenter, with the caller's token. That datacenter decides about the permissions.
+//!
+//! A client agent leaves it to a server. A request is sent once, and never through a third datacenter.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use callboard_cluster::links::{LinkBody, LinkError, whole_body};
+use callboard_proto::api::meta::TOKEN;
+use callboard_proto::api::query::Consistency;
+use futures_util::{StreamExt as _, stream};
+use http::header::ACCEPT;
+use http::{Method, Request, StatusCode};
+use http_body_util::BodyExt as _;
+
+use crate::api::Api;
+use crate::relay::{SNAPSHOT, relay, whole, without_connection_headers};
+use crate::reply::{self, Failure, Response};
+use crate::request::Call;
+use crate::response_body::ResponseBody;
+use crate::{server_read, transfer};
+
+/// The header with the node whose client sent the request.
+pub(crate) const ASKED_NODE: &str = "x-callboard-asked-node";
+/// For how long a datacenter without a leader is expected to elect one. Afterwards its requests fail at once.
+const ELECTION: Duration = Duration::from_secs(2);
+
+/// Returns the response of a datacenter. `target` is the path and the query as received, and `body` the body if a handler
+/// has read it.
+pub(crate) async fn forward(
+    call: &mut Call<'_>,
+    datacenter: &str,
+    method: Method,
+    target: &str,
+    body: Option<Bytes>,
+) -> Result<Response, Failure> {
+    let api = call.api;
+    if call.is_from_link {
+        return Err(Failure::Datacenter);
+    }
+    if api.cluster.is_agent() {
+        return match api.cluster.observes() && method == Method::GET && call.route != SNAPSHOT {
+            true => server_read::read(call, target).await,
+            false => relay(call, method, target, body).await,
+        };
+    }
+    let status = api.links.status(datacenter).ok_or(Failure::Datacenter)?;
+    let is_stale = method == Method::GET && call.read_options()?.consistency == Consistency::Stale;
+    let needs_leader =
+        !is_stale && !["/v1/status/", "/v1/operator/raft/"].iter().any(|own| call.route.starts_with(own));
+    if needs_leader && status.connected.is_some() && status.leaderless > Some(ELECTION) {
+        return Err(Failure::Refused("rpc error making call: No cluster leader".to_owned()));
+    }
+    let head = Request::builder()
+        .method(method)
+        .uri(target)
+        .header(TOKEN, api.acl.token_of(call.token.as_ref()).reveal().as_bytes())
+        .header(ASKED_NODE, call.asked_node().as_str().as_bytes())
+        .header(ACCEPT, if call.accept_text { "text/plain" } else { "*/*" })
+        .body(())
+        .map_err(|error| Failure::BadRequest(format!("the request cannot be forwarded: {error}")))?;
+    if call.route != SNAPSHOT {
+        let body = whole_body(whole(call, body).await?);
+        return send(api, datacenter, head.map(|()| body), false).await;
+    }
+    transfer::upload(call.body.as_mut(), |mut pieces| {
+        let body = ResponseBody::download(stream::poll_fn(move |context| pieces.poll_recv(context)).map(Ok));
+        send(api, datacenter, head.map(|()| body.boxed_unsync()), true)
+    })
+    .await
+}
+
+async fn send(api: &Api, datacenter: &str, request: Request<LinkBody>, streams: bool) -> Result<Response, Failure> {
+    let exchange = async {
+        let (mut head, body) = api.links.send(datacenter, request).await?.into_parts();
+        without_connection_headers(&mut head.headers);
+        let body = match streams {
+            true => transfer::forwarded(body),
+            false => ResponseBody::Whole(
+                body.collect().await.map_err(|error| LinkError::Lost(error.to_string()))?.to_bytes(),
+            ),
+        };
+        Ok(Response::from_parts(head, body))
+    };
+    match api.stop.run_until_cancelled(exchange).await.ok_or(callboard_cluster::Error::Stopping)? {
+        Ok(response) => Ok(response),
+        Err(error @ LinkError::Busy) => Ok(reply::text(StatusCode::TOO_MANY_REQUESTS, error.to_string())),
+        Err(error) => Err(Failure::Refused(error.to_string())),
+    }
+}

@@ -1,0 +1,40 @@
+//! What two servers tell each other, and whether they may be linked.
+
+use serde::{Deserialize, Serialize};
+
+use super::directory::{Directory, Record, is_name};
+
+/// The route of greetings.
+pub(super) const PATH: &str = "/link/greeting";
+/// The largest greeting, in bytes.
+pub(super) const GREETING_MAX: usize = 1024 * 1024;
+
+/// The request and the response, as JSON, so that later releases can add fields.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(super) struct Greeting {
+    pub(super) datacenter: String,
+    /// The name of the sender.
+    pub(super) node: String,
+    pub(super) own: Record,
+    pub(super) has_leader: bool,
+    pub(super) access_control: bool,
+    pub(super) others: Directory,
+}
+
+impl Greeting {
+    /// Checks that the sender of another greeting may be linked with the sender of this one.
+    pub(super) fn admits(&self, other: &Greeting) -> Result<(), String> {
+        let (ours, theirs) = (&self.datacenter, &other.datacenter);
+        if !is_name(theirs) {
+            return Err(format!("{theirs:?} cannot be the name of a linked datacenter"));
+        }
+        if ours == theirs && self.own.is_rival(&other.own) {
+            return Err(format!("two clusters are named {ours}; give each its own datacenter"));
+        }
+        if self.access_control != other.access_control {
+            let (on, off) = if self.access_control { (ours, theirs) } else { (theirs, ours) };
+            return Err(format!("access control is on in {on} and off in {off}"));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,258 @@
+//! The handle of a server's links: their state, and requests to other datacenters.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use http::{Request, Response};
+use hyper::body::Incoming;
+use parking_lot::Mutex;
+use rustls::pki_types::{CertificateDer, ServerName};
+use tokio::sync::{Semaphore, watch};
+use tokio::time::Instant;
+use tracing::warn;
+
+use super::connection::{LinkBody, Sender};
+use super::directory::{Directory, Record, WanServer};
+use super::greeting::Greeting;
+use crate::gossip::MemberStatus;
+use crate::handle::Cluster;
+use crate::rpc::caller::Role;
+use crate::sockets::Dialer;
+use crate::tls::Tls;
+
+/// The maximum number of requests that wait for a response on one link, blocked reads included.
+pub(super) const REQUESTS_MAX: usize = 4096;
+/// How long a server may take to connect and to respond to a greeting.
+pub(super) const SILENCE_MAX: Duration = Duration::from_millis(2500);
+
+/// The settings of links.
+pub struct LinkOptions {
+    /// Why this node has no links, if it has none.
+    pub disabled: Option<String>,
+    /// Opens connections.
+    pub dialer: Arc<dyn Dialer>,
+    /// The certificates between nodes. Both sides need one for `server.DATACENTER.DOMAIN`.
+    pub tls: Option<Arc<Tls>>,
+    /// The domain in that name.
+    pub domain: String,
+    /// The address at which other datacenters reach this server.
+    pub advertise: IpAddr,
+    /// Whether access control is on.
+    pub access_control: bool,
+    /// The file with the known datacenters.
+    pub file: Option<PathBuf>,
+    /// Servers that are joined whenever their datacenter has no link.
+    pub retry_join: Vec<String>,
+    /// The longest pause between two attempts to join.
+    pub retry_interval: Duration,
+}
+
+/// Why a request to another datacenter failed. The texts begin as Consul's do.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum LinkError {
+    /// The datacenter is unknown.
+    #[error("No path to datacenter")]
+    Unknown,
+    /// The link is down, and the request was not sent.
+    #[error("Remote DC has no server currently reachable")]
+    Down,
+    /// The request was not sent, because too many wait.
+    #[error("more than {REQUESTS_MAX} requests wait for that datacenter")]
+    Busy,
+    /// The request may have taken effect.
+    #[error("rpc error making call: the link failed before the response: {0}")]
+    Lost(String),
+}
+
+/// Another datacenter, as this server sees it.
+#[derive(Debug, Clone)]
+pub struct LinkStatus {
+    /// Its name.
+    pub datacenter: String,
+    /// The id of its cluster; empty until it has had a leader.
+    pub cluster: String,
+    /// Its servers.
+    pub servers: Vec<WanServer>,
+    /// The server to which this one is connected; none while the link is down.
+    pub connected: Option<SocketAddr>,
+    /// The smoothed round trip, if one was ever measured.
+    pub round_trip: Option<Duration>,
+    /// The time since the last response, if there was one since this server's start.
+    pub last_contact: Option<Duration>,
+    /// For how long it has been without a leader.
+    pub leaderless: Option<Duration>,
+    /// Why the link is down.
+    pub error: Option<String>,
+}
+
+/// The state of one link. Without a sender and an error, it is being connected.
+pub(super) struct Link {
+    pub(super) sender: Option<(SocketAddr, Sender)>,
+    pub(super) error: Option<String>,
+    pub(super) round_trip: Option<Duration>,
+    pub(super) heard: Option<Instant>,
+    pub(super) leaderless_since: Option<Instant>,
+    requests: Arc<Semaphore>,
+}
+
+impl Default for Link {
+    fn default() -> Self {
+        let requests = Arc::new(Semaphore::new(REQUESTS_MAX));
+        Self { sender: None, error: None, round_trip: None, heard: None, leaderless_since: None, requests }
+    }
+}
+
+/// The links of this server; clones share them. A client agent has none.
+#[derive(Clone)]
+pub struct Links(pub(super) Arc<Shared>);
+
+pub(super) struct Shared {
+    pub(super) cluster: Cluster,
+    pub(super) options: LinkOptions,
+    pub(super) directory: watch::Sender<Directory>,
+    pub(super) links: Mutex<BTreeMap<String, Link>>,
+    pub(super) changed: watch::Sender<()>,
+    /// The addresses that the servers of this datacenter advertise, by their names.
+    advertised: Mutex<BTreeMap<String, IpAddr>>,
+}
+
+impl Links {
+    /// Reads the known datacenters. Nothing is connected before [`Self::run`].
+    #[must_use]
+    pub fn new(cluster: Cluster, options: LinkOptions) -> Self {
+        let file = options.file.as_ref().filter(|file| options.disabled.is_none() && file.exists());
+        let directory = file.and_then(|file| {
+            let read = std::fs::read(file).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?));
+            read.inspect_err(|error| warn!(file = %file.display(), %error, "could not read the known datacenters")).ok()
+        });
+        let advertised = Mutex::new([(cluster.local_member().name.clone(), options.advertise)].into());
+        let (directory, changed) = (watch::Sender::new(directory.unwrap_or_default()), watch::Sender::default());
+        Self(Arc::new(Shared { cluster, options, directory, links: Mutex::default(), changed, advertised }))
+    }
+
+    /// The name of this datacenter.
+    #[must_use]
+    pub fn own(&self) -> &str {
+        &self.0.cluster.local_member().datacenter
+    }
+
+    /// The servers of this datacenter.
+    #[must_use]
+    pub fn own_servers(&self) -> Vec<WanServer> {
+        let (members, advertised) = (self.0.cluster.members(), self.0.advertised.lock());
+        let servers = members.iter().filter(|member| member.info.is_server() && member.status != MemberStatus::Left);
+        let servers = servers.map(|member| {
+            let ip = advertised.get(&member.info.name).copied().unwrap_or(member.info.gossip.ip());
+            let (name, id) = (member.info.name.clone(), member.info.node_id.clone());
+            WanServer { name, id, address: SocketAddr::new(ip, member.info.wan_port), is_up: member.is_up() }
+        });
+        servers.collect()
+    }
+
+    /// The other datacenters, the nearest first.
+    #[must_use]
+    pub fn all(&self) -> Vec<LinkStatus> {
+        let names: Vec<String> = self.0.directory.borrow().present().map(|(name, _)| name.clone()).collect();
+        let mut all: Vec<LinkStatus> = names.iter().filter_map(|name| self.status(name)).collect();
+        all.sort_by_key(|status| status.round_trip.unwrap_or(Duration::MAX));
+        all
+    }
+
+    /// Another datacenter by its lower-case name; none if it is unknown.
+    #[must_use]
+    pub fn status(&self, datacenter: &str) -> Option<LinkStatus> {
+        let Record { cluster, servers, .. } = self.0.directory.borrow().get(datacenter)?.clone();
+        Some(self.with_link(datacenter, |link| LinkStatus {
+            datacenter: datacenter.to_owned(),
+            cluster,
+            servers,
+            connected: link.sender.as_ref().map(|(address, _)| *address),
+            round_trip: link.round_trip,
+            last_contact: link.heard.map(|at| at.elapsed()),
+            leaderless: link.leaderless_since.map(|at| at.elapsed()),
+            error: link.error.clone(),
+        }))
+    }
+
+    /// Signals that a datacenter was added or removed, or that a link went up or down.
+    #[must_use]
+    pub fn subscribe(&self) -> watch::Receiver<()> {
+        self.0.changed.subscribe()
+    }
+
+    /// Sends a request to a server of a datacenter, once. If the link goes silent, the request and the body of its response
+    /// fail within 3.5 s.
+    ///
+    /// # Errors
+    /// See [`LinkError`] for whether the request was sent.
+    pub async fn send(&self, datacenter: &str, request: Request<LinkBody>) -> Result<Response<Incoming>, LinkError> {
+        let (mut changed, deadline) = (self.subscribe(), Instant::now() + SILENCE_MAX);
+        let (sender, requests) = loop {
+            self.0.directory.borrow().get(datacenter).ok_or(LinkError::Unknown)?;
+            let state = |link: &mut Link| (link.sender.clone(), link.error.is_some(), link.requests.clone());
+            match self.with_link(datacenter, state) {
+                (Some((_, sender)), _, requests) => break (sender, requests),
+                (None, true, _) => return Err(LinkError::Down),
+                (None, false, _) => {
+                    _ = tokio::time::timeout_at(deadline, changed.changed()).await.map_err(|_| LinkError::Down)?
+                }
+            }
+        };
+        let _place = requests.try_acquire().map_err(|_| LinkError::Busy)?;
+        sender.send(request).await.map_err(|error| LinkError::Lost(error.to_string()))
+    }
+
+    /// Forgets a server of another datacenter, everywhere, until its datacenter names it again. A datacenter is removed with
+    /// its last server. Returns whether the server was known.
+    #[must_use]
+    pub fn force_leave(&self, datacenter: &str, node: &str) -> bool {
+        self.0.directory.send_if_modified(|directory| directory.remove(datacenter, node))
+    }
+
+    pub(super) fn with_link<T>(&self, datacenter: &str, act: impl FnOnce(&mut Link) -> T) -> T {
+        act(self.0.links.lock().entry(datacenter.to_owned()).or_default())
+    }
+
+    pub(super) fn greeting(&self) -> Greeting {
+        let cluster = &self.0.cluster;
+        Greeting {
+            datacenter: self.own().to_owned(),
+            node: cluster.local_member().name.clone(),
+            own: Record { cluster: cluster.id(), servers: self.own_servers(), version: 0 },
+            has_leader: !cluster.leader_address().is_empty(),
+            access_control: self.0.options.access_control,
+            others: self.0.directory.borrow().clone(),
+        }
+    }
+
+    /// Checks the greeting of another server, and learns from it.
+    pub(super) fn hear(&self, theirs: &Greeting, certificate: Option<&CertificateDer<'_>>) -> Result<(), String> {
+        let name = format!("server.{}.{}", theirs.datacenter, self.0.options.domain);
+        let is_server = || ServerName::try_from(&*name).is_ok_and(|name| Role::of(certificate, &name) == Role::Server);
+        if self.0.options.tls.is_some() && !is_server() {
+            return Err(format!("{:?} has no certificate for {name:?}", theirs.node));
+        }
+        self.greeting().admits(theirs)?;
+        let is_sibling = theirs.datacenter == self.own();
+        if is_sibling {
+            if self.0.cluster.members().get(&theirs.node).is_none() {
+                return Err(format!("{:?} is in {} too, but no member of this cluster", theirs.node, self.own()));
+            }
+            let sender = theirs.own.servers.iter().find(|server| server.name == theirs.node);
+            self.0.advertised.lock().extend(sender.map(|server| (server.name.clone(), server.address.ip())));
+        }
+        let mut met = Ok(());
+        self.0.directory.send_if_modified(|directory| {
+            let before = directory.clone();
+            met = if is_sibling { Ok(()) } else { directory.meet(&theirs.datacenter, &theirs.own) };
+            if met.is_ok() {
+                directory.merge(&theirs.others, self.own());
+            }
+            *directory != before
+        });
+        met
+    }
+}

@@ -1,0 +1,247 @@
+//! Opens links and keeps them up.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use futures_util::StreamExt as _;
+use futures_util::future::join_all;
+use futures_util::stream::FuturesUnordered;
+use tokio::time::{Instant, sleep, timeout};
+use tokio_util::sync::CancellationToken;
+use tracing::{debug, info, warn};
+
+use super::connection::{Cause, Connection};
+use super::greeting::Greeting;
+use super::handle::{Links, SILENCE_MAX};
+use crate::gossip::join::resolve;
+use crate::private_files;
+
+/// The port of an address that names none.
+const DEFAULT_PORT: u16 = 8302;
+/// The pause between two greetings, and between two attempts to connect.
+const INTERVAL: Duration = Duration::from_secs(1);
+/// The head start of a server before the next one is tried too.
+const STAGGER: Duration = Duration::from_millis(200);
+/// The longest pause between two greetings among the servers of one datacenter.
+const SIBLING_INTERVAL: Duration = Duration::from_secs(10);
+
+impl Links {
+    /// Keeps a link to every known datacenter, until stopped.
+    pub async fn run(self, stop: CancellationToken) {
+        if self.0.options.disabled.is_none() {
+            let joins = join_all(self.0.options.retry_join.iter().map(|address| self.keep_joined(address)));
+            let all = async { tokio::join!(self.follow_directory(), self.inform_siblings(), joins) };
+            stop.run_until_cancelled(Box::pin(all)).await;
+        }
+    }
+
+    /// Links this datacenter with that of a server, `host` or `host:port`, and returns the name of that datacenter.
+    ///
+    /// # Errors
+    /// Says why the server cannot be reached, or why one side refuses the link.
+    pub async fn join(&self, address: &str) -> Result<String, String> {
+        if let Some(reason) = &self.0.options.disabled {
+            return Err(reason.clone());
+        }
+        let addresses = resolve(address, DEFAULT_PORT).await.map_err(|error| error.to_string())?;
+        // One name may stand for the servers of several datacenters.
+        let results = join_all(addresses.into_iter().map(|address| self.connect(address))).await;
+        let names = results.into_iter().map(|result| result.map(|(_, theirs)| theirs.datacenter));
+        let best = names.max_by_key(|name| name.as_ref().ok().map(|name| name != self.own()));
+        best.unwrap_or_else(|| Err(format!("{address} has no address")))
+    }
+
+    /// The name is resolved again for each attempt, which also finds a datacenter whose servers have all moved.
+    async fn keep_joined(&self, address: &str) {
+        let (mut joined, mut pause) = (None::<String>, INTERVAL);
+        loop {
+            let is_up = joined.as_ref().and_then(|name| self.status(name)?.connected).is_some();
+            if !is_up {
+                match self.join(address).await {
+                    Ok(name) => joined = Some(name),
+                    Err(reason) if joined.is_none() => warn!(reason, "could not join another datacenter; retrying"),
+                    // The link has logged it.
+                    Err(_) => {}
+                }
+            }
+            sleep(pause.min(self.0.options.retry_interval)).await;
+            pause = pause.saturating_mul(2);
+        }
+    }
+
+    /// Runs one task for each datacenter, and stores their list.
+    async fn follow_directory(&self) {
+        let (mut changes, mut tasks) = (self.0.directory.subscribe(), BTreeMap::new());
+        loop {
+            let directory = changes.borrow_and_update().clone();
+            tasks.retain(|name: &String, _| directory.get(name).is_some());
+            self.0.links.lock().retain(|name, _| directory.get(name).is_some());
+            for (name, _) in directory.present() {
+                tasks.entry(name.clone()).or_insert_with(|| {
+                    let removed = CancellationToken::new();
+                    tokio::spawn(removed.clone().run_until_cancelled_owned(self.clone().keep(name.clone())));
+                    removed.drop_guard()
+                });
+            }
+            self.0.changed.send_replace(());
+            if let Some(file) = &self.0.options.file
+                && let Err(error) =
+                    private_files::replace_aside(file, serde_json::json!(directory).to_string().into()).await
+            {
+                warn!(file = %file.display(), %error, "could not store the known datacenters");
+            }
+            // `self` keeps the channel open.
+            let _ = changes.changed().await;
+        }
+    }
+
+    async fn inform_siblings(&self) {
+        let (mut directory, mut members) = (self.0.directory.subscribe(), self.0.cluster.gossip().subscribe());
+        // A single datacenter sleeps here.
+        let _ = directory.wait_for(|directory| directory.present().next().is_some()).await;
+        loop {
+            let list = members.borrow_and_update().clone();
+            let siblings = list.iter().filter(|member| member.is_up() && member.info.is_server());
+            let siblings = siblings.filter(|member| member.info.raft_id != self.0.cluster.node_id());
+            let greeted =
+                siblings.map(|member| self.connect(SocketAddr::new(member.info.gossip.ip(), member.info.wan_port)));
+            for reason in join_all(greeted).await.into_iter().filter_map(Result::err) {
+                debug!(reason, "could not tell a server of this datacenter about the others");
+            }
+            sleep(INTERVAL).await;
+            tokio::select! {
+                _ = timeout(SIBLING_INTERVAL, directory.changed()) => {}
+                Ok(()) = members.changed() => {}
+            }
+        }
+    }
+
+    async fn keep(self, datacenter: String) {
+        let mut failed = None;
+        loop {
+            let begun = Instant::now();
+            let reason = match self.connect_any(&datacenter, failed).await {
+                Ok((connection, _)) => {
+                    let (address, reason) = self.hold(&datacenter, connection).await;
+                    failed = Some(address);
+                    // Requests wait for the next server, if there is one.
+                    (self.addresses(&datacenter).len() < 2).then_some(reason)
+                }
+                Err(reason) => Some(reason),
+            };
+            self.with_link(&datacenter, |link| {
+                if reason.is_some() && link.error != reason {
+                    warn!(datacenter, reason, "the link to another datacenter is down");
+                }
+                (link.sender, link.error) = (None, reason);
+            });
+            self.0.changed.send_replace(());
+            tokio::time::sleep_until(begun + INTERVAL).await;
+        }
+    }
+
+    fn addresses(&self, datacenter: &str) -> Vec<SocketAddr> {
+        let directory = self.0.directory.borrow();
+        directory.get(datacenter).iter().flat_map(|record| &record.servers).map(|server| server.address).collect()
+    }
+
+    /// Connects to the first server that responds and has a leader, or else to any that responds.
+    async fn connect_any(&self, datacenter: &str, last: Option<SocketAddr>) -> Result<(Connection, bool), String> {
+        let mut addresses = self.addresses(datacenter);
+        fastrand::shuffle(&mut addresses);
+        addresses.sort_by_key(|address| Some(*address) == last);
+        let attempt = |(place, address)| async move {
+            sleep(STAGGER * place).await;
+            self.connect(address).await
+        };
+        let mut attempts: FuturesUnordered<_> = (0_u32..).zip(addresses).map(attempt).collect();
+        let (mut leaderless, mut reasons) = (None, Vec::new());
+        while let Some(result) = attempts.next().await {
+            match result {
+                Ok((connection, theirs)) if theirs.datacenter != datacenter => {
+                    reasons.push(format!("{} is a server of {}", connection.address, theirs.datacenter));
+                }
+                Ok((connection, theirs)) if theirs.has_leader => return Ok((connection, true)),
+                Ok((connection, _)) => leaderless = Some((connection, false)),
+                Err(reason) => reasons.push(reason),
+            }
+        }
+        reasons.sort_unstable();
+        leaderless.ok_or_else(|| reasons.join("; "))
+    }
+
+    /// Uses a connection until it fails, or a better one instead. Returns the address that failed, and why.
+    async fn hold(&self, datacenter: &str, mut connection: Connection) -> (SocketAddr, String) {
+        loop {
+            info!(datacenter, server = %connection.address, "linked with another datacenter");
+            let sender = Some((connection.address, connection.sender.clone()));
+            self.with_link(datacenter, |link| (link.sender, link.error) = (sender, None));
+            self.0.changed.send_replace(());
+            connection = tokio::select! {
+                reason = self.greet_regularly(datacenter, &connection) => return (connection.address, reason),
+                better = self.find_leader(datacenter, connection.address) => better,
+            };
+        }
+    }
+
+    /// Returns a connection to another server, once that has a leader and the present one has none.
+    async fn find_leader(&self, datacenter: &str, present: SocketAddr) -> Connection {
+        loop {
+            sleep(INTERVAL).await;
+            if self.with_link(datacenter, |link| link.leaderless_since.is_some_and(|since| since.elapsed() > INTERVAL))
+                && let Ok((other, true)) = self.connect_any(datacenter, Some(present)).await
+                && other.address != present
+            {
+                return other;
+            }
+        }
+    }
+
+    async fn greet_regularly(&self, datacenter: &str, connection: &Connection) -> String {
+        loop {
+            let begun = Instant::now();
+            let theirs = match in_time(connection.address, self.exchange(connection)).await {
+                Ok(theirs) => theirs,
+                Err(reason) => return reason,
+            };
+            self.with_link(datacenter, |link| {
+                link.round_trip = Some((link.round_trip.unwrap_or(begun.elapsed()) * 7 + begun.elapsed()) / 8);
+                link.heard = Some(Instant::now());
+                link.leaderless_since = link.leaderless_since.or(link.heard).filter(|_| !theirs.has_leader);
+            });
+            if tokio::time::timeout_at(begun + INTERVAL, connection.closed.cancelled()).await.is_ok() {
+                return format!("{} closed the connection", connection.address);
+            }
+        }
+    }
+
+    async fn connect(&self, address: SocketAddr) -> Result<(Connection, Greeting), String> {
+        let options = &self.0.options;
+        let connection = in_time(address, Connection::open(&*options.dialer, options.tls.as_ref(), address)).await?;
+        let greeted = async {
+            self.exchange(&connection).await.map_err(|error| match error.is::<hyper::Error>() {
+                true => {
+                    format!("{error}; a link needs Callboard on both sides, not Consul, and TLS on both or neither")
+                        .into()
+                }
+                false => error,
+            })
+        };
+        let theirs = in_time(address, greeted).await?;
+        Ok((connection, theirs))
+    }
+
+    async fn exchange(&self, connection: &Connection) -> Result<Greeting, Cause> {
+        let theirs = connection.greet(&self.greeting()).await?;
+        self.hear(&theirs, connection.certificate.as_ref())?;
+        Ok(theirs)
+    }
+}
+
+async fn in_time<T>(address: SocketAddr, step: impl Future<Output = Result<T, Cause>>) -> Result<T, String> {
+    match timeout(SILENCE_MAX, step).await {
+        Ok(result) => result.map_err(|error| format!("{address}: {error}")),
+        Err(_) => Err(format!("{address}: no response within {SILENCE_MAX:?}")),
+    }
+}

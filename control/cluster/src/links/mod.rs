@@ -1,0 +1,17 @@
+//! Links between the servers of different datacenters.
+//!
+//! Each server keeps one HTTP/2 connection to a server of every other datacenter, on a port that has no route to
+//! consensus. It sends a greeting every second, which tells both sides about servers and further datacenters, and shows
+//! whether the link works. The servers of one datacenter greet each other too, so that joining one of them is enough.
+
+mod connection;
+mod directory;
+mod greeting;
+mod handle;
+mod keep;
+mod serve;
+
+pub use connection::{LinkBody, whole_body};
+pub use directory::WanServer;
+pub use handle::{LinkError, LinkOptions, LinkStatus, Links};
+pub use serve::LinkHandler;

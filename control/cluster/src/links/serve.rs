@@ -1,0 +1,155 @@
+//! The port for links. A connection may send other requests only after its greeting was accepted.
+
+use std::convert::Infallible;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use http::{Request, Response, StatusCode};
+use http_body_util::{BodyExt as _, Limited};
+use hyper::body::Incoming;
+use hyper::server::conn::http2;
+use hyper::service::service_fn;
+use hyper_util::rt::TokioIo;
+use rustls::pki_types::CertificateDer;
+use tokio::sync::watch;
+use tokio::time::timeout;
+use tokio_rustls::TlsAcceptor;
+use tokio_util::sync::CancellationToken;
+use tracing::{debug, warn};
+
+use super::connection::{CONNECTION_WINDOW, Cause, LinkBody, STREAM_WINDOW, Until, whole_body};
+use super::greeting::{self, GREETING_MAX, Greeting};
+use super::handle::{Links, REQUESTS_MAX};
+use crate::access_control::AgentResponse;
+use crate::client_connections::ClientConnections;
+use crate::descriptors::{Descriptor, Purpose};
+use crate::rpc::refusals::Refusals;
+use crate::sockets::{Listener, Stream};
+
+/// How long a connection stays open without an accepted greeting.
+const QUIET_MAX: Duration = Duration::from_secs(10);
+/// The maximum number of connections from one address.
+const PER_ADDRESS_MAX: usize = 256;
+
+/// Responds to the requests of other datacenters.
+pub trait LinkHandler: Send + Sync {
+    /// The start of the paths that it serves.
+    fn prefix(&self) -> &'static str;
+    /// Responds to a request from a server of a datacenter.
+    fn answer_link(&self, datacenter: String, request: Request<Incoming>) -> AgentResponse<'_>;
+}
+
+struct Port {
+    links: Links,
+    handlers: Vec<Arc<dyn LinkHandler>>,
+    refusals: Refusals,
+}
+
+struct Caller {
+    address: IpAddr,
+    certificate: Option<CertificateDer<'static>>,
+    /// The datacenter of its last greeting, if that was accepted.
+    datacenter: watch::Sender<Option<String>>,
+}
+
+impl Links {
+    /// Serves other datacenters until stopped.
+    pub async fn serve(
+        self,
+        listener: Box<dyn Listener>,
+        handlers: Vec<Arc<dyn LinkHandler>>,
+        stop: CancellationToken,
+    ) {
+        let (port, clients) =
+            (Arc::new(Port { links: self, handlers, refusals: Refusals::default() }), ClientConnections::default());
+        while let Some(accepted) = stop.run_until_cancelled(listener.accept()).await {
+            let (stream, from) = match accepted {
+                Ok(accepted) => accepted,
+                Err(error) => {
+                    warn!(%error, "accepting a connection from another datacenter failed; retrying");
+                    tokio::time::sleep(Duration::from_millis(50)).await;
+                    continue;
+                }
+            };
+            let (Some(place), Ok(descriptor)) =
+                (clients.enter(from.ip(), PER_ADDRESS_MAX), Descriptor::take(Purpose::FromNode))
+            else {
+                port.refusals.log(from.ip(), "connections", "too many connections to the port for links");
+                continue;
+            };
+            let port = port.clone();
+            tokio::spawn(stop.clone().run_until_cancelled_owned(async move {
+                let _held = (place, descriptor);
+                if let Err(error) = port.connection(stream, from.ip()).await {
+                    debug!(%error, %from, "a connection from another datacenter failed");
+                }
+            }));
+        }
+    }
+}
+
+impl Port {
+    async fn connection(self: Arc<Self>, mut stream: Box<dyn Stream>, address: IpAddr) -> Result<(), Cause> {
+        let mut certificate = None;
+        if let Some(tls) = &self.links.0.options.tls {
+            let secured = timeout(QUIET_MAX, TlsAcceptor::from(tls.server_config()).accept(stream)).await?;
+            let secured =
+                secured.inspect_err(|error| self.refusals.log(address, "TLS", &format!("TLS of a link: {error}")))?;
+            certificate = secured.get_ref().1.peer_certificates().and_then(<[_]>::first).cloned();
+            stream = Box::new(secured);
+        }
+        let (datacenter, mut greetings) = watch::channel(None);
+        let caller = Arc::new(Caller { address, certificate, datacenter });
+        let service = service_fn(move |request| {
+            let (port, caller) = (self.clone(), caller.clone());
+            async move { Ok::<_, Infallible>(port.answer(&caller, request).await) }
+        });
+        let closed = CancellationToken::new();
+        let mut builder = http2::Builder::new(Until(closed.clone()));
+        let _close = closed.drop_guard();
+        builder.initial_stream_window_size(STREAM_WINDOW).initial_connection_window_size(CONNECTION_WINDOW);
+        // Bodies that do not end come in addition to the waiting requests, and all of these may be cancelled at once.
+        builder.max_concurrent_streams(4 * REQUESTS_MAX as u32).max_pending_accept_reset_streams(REQUESTS_MAX);
+        let quiet = async { while let Ok(Ok(())) = timeout(QUIET_MAX, greetings.changed()).await {} };
+        tokio::select! {
+            served = builder.serve_connection(TokioIo::new(stream), service) => Ok(served?),
+            () = quiet => Err("it sends no greetings".into()),
+        }
+    }
+
+    async fn answer(&self, caller: &Caller, request: Request<Incoming>) -> Response<LinkBody> {
+        let (path, datacenter) = (request.uri().path(), caller.datacenter.borrow().clone());
+        if path == greeting::PATH {
+            let greeted = self.greeted(caller, request.into_body()).await.map_err(|error| error.to_string());
+            caller.datacenter.send_if_modified(|datacenter| {
+                *datacenter = greeted.clone().ok();
+                greeted.is_ok()
+            });
+            return match greeted {
+                Ok(_) => text(StatusCode::OK, serde_json::json!(self.links.greeting()).to_string()),
+                Err(reason) => {
+                    self.refusals.log(caller.address, "link", &reason);
+                    text(StatusCode::FORBIDDEN, reason)
+                }
+            };
+        }
+        match (datacenter, self.handlers.iter().find(|handler| path.starts_with(handler.prefix()))) {
+            (Some(datacenter), Some(handler)) => handler.answer_link(datacenter, request).await,
+            (Some(_), None) => text(StatusCode::NOT_FOUND, "links have no such route".to_owned()),
+            (None, _) => text(StatusCode::FORBIDDEN, "this port is for the servers of linked datacenters".to_owned()),
+        }
+    }
+
+    async fn greeted(&self, caller: &Caller, body: Incoming) -> Result<String, Cause> {
+        let theirs: Greeting = serde_json::from_slice(&Limited::new(body, GREETING_MAX).collect().await?.to_bytes())?;
+        self.links.hear(&theirs, caller.certificate.as_ref())?;
+        Ok(theirs.datacenter)
+    }
+}
+
+fn text(status: StatusCode, text: String) -> Response<LinkBody> {
+    let mut response = Response::new(whole_body(text));
+    *response.status_mut() = status;
+    response
+}

@@ -1,0 +1,76 @@
+//! Decides whether a server opens its port for other datacenters, and derives the options of its links.
+
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use callboard_cluster::links::LinkOptions;
+use callboard_cluster::sockets::TcpDialer;
+use callboard_cluster::tls::Tls;
+use tokio::net::TcpListener;
+use tracing::{info, warn};
+
+use super::listen::listen;
+use super::options::tls_settings;
+use crate::config::Config;
+
+/// The file of the known datacenters. A server writes it at its first start with links.
+const FILE: &str = "datacenters.json";
+
+fn data_dir(config: &Config) -> Option<&Path> {
+    config.data_dir.as_deref().filter(|_| !config.dev)
+}
+
+fn file(config: &Config) -> Option<PathBuf> {
+    data_dir(config).map(|folder| folder.join(FILE))
+}
+
+/// Opens the port, or says why this node has no links. Call it before the data directory is written.
+///
+/// The node starts in either case, because configurations for earlier releases name a port that was not opened.
+pub(super) fn open(config: &Config) -> Result<TcpListener, String> {
+    let tls = tls_settings(&config.tls.internal_rpc);
+    let is_verified = tls.verify_outgoing && tls.verifies_server_names();
+    // Every release has this file in the data directory of a server.
+    let has_run = data_dir(config).is_some_and(|folder| folder.join("log.redb").exists());
+    let address = SocketAddr::new(config.net.bind_wan, config.net.serf_wan_port);
+    let opened = match config.cluster.wan.wanted {
+        _ if !config.cluster.server || config.cluster.read_replica => return Err("Must be a server to join WAN cluster".to_owned()),
+        Some(false) => Err("ports.serf_wan is -1".to_owned()),
+        _ if !is_verified && (config.acl.enabled || tls.has_certificate()) => {
+            Err("with access control or TLS, links need ca_file, verify_outgoing and verify_server_hostname in tls.internal_rpc".to_owned())
+        }
+        // Its firewall may not cover the port.
+        None if has_run && !file(config).is_some_and(|file| file.exists()) => {
+            Err("this server has run without links; set ports.serf_wan or retry_join_wan to open their port".to_owned())
+        }
+        _ => listen(address).map_err(|error| format!("the port for links, {address}, cannot be opened: {error}")),
+    };
+    match &opened {
+        Ok(_) => {
+            let needs = if is_verified {
+                "the certificate of a server"
+            } else {
+                "nothing; set tls.internal_rpc, or ports.serf_wan = -1"
+            };
+            info!(port = "between datacenters", needs, "what callers need on a port");
+        }
+        Err(reason) if config.cluster.wan.retry_join.is_empty() => info!(reason, "no links to other datacenters"),
+        Err(reason) => warn!(reason, "retry_join_wan has no effect"),
+    }
+    opened
+}
+
+pub(super) fn link_options(config: &Config, port: &Result<TcpListener, String>, tls: Option<Arc<Tls>>) -> LinkOptions {
+    LinkOptions {
+        disabled: port.as_ref().err().cloned(),
+        dialer: Arc::new(TcpDialer),
+        tls,
+        domain: config.domain.trim_end_matches('.').to_owned(),
+        advertise: config.net.advertise_wan,
+        access_control: config.acl.enabled,
+        file: file(config),
+        retry_join: config.cluster.wan.retry_join.clone(),
+        retry_interval: config.cluster.wan.retry_interval,
+    }
+}

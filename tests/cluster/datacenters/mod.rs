@@ -1,0 +1,3 @@
+//! Several datacenters.
+
+mod links;
