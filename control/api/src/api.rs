@@ -13,6 +13,7 @@ use callboard_cluster::links::Links;
 use callboard_node::change_log::ChangeLog;
 use callboard_node::check::Checks;
 use callboard_node::connect::Authority;
+use callboard_node::copies::Copies;
 use callboard_node::event::Events;
 use callboard_node::local_state::LocalState;
 use callboard_node::log_stream::LogStream;
@@ -41,6 +42,8 @@ pub struct Parts {
     pub cluster: Cluster,
     /// The links to other datacenters.
     pub links: Links,
+    /// The services of other datacenters.
+    pub copies: Copies,
     /// The services and checks that are registered with this agent.
     pub local: LocalState,
     /// The checks that this node runs.
@@ -79,6 +82,7 @@ pub struct Api {
     me: Weak<Api>,
     pub(crate) cluster: Cluster,
     pub(crate) links: Links,
+    pub(crate) copies: Copies,
     pub(crate) local: LocalState,
     pub(crate) checks: Checks,
     pub(crate) sessions: Sessions,
@@ -114,6 +118,7 @@ impl Api {
             me: me.clone(),
             cluster,
             links: parts.links,
+            copies: parts.copies,
             local,
             checks,
             sessions,

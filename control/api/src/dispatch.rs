@@ -26,7 +26,7 @@ use crate::reply::{self, Failure, Response};
 use crate::request::{Call, FromAgent, FromLink};
 use crate::request_body::RequestBody;
 use crate::route::{Operation, Place, Route};
-use crate::{Api, absent, browser_guard, change_stream, route_table, server_read, tenancy};
+use crate::{Api, absent, browser_guard, change_stream, copy_read, route_table, server_read, tenancy, translate};
 
 const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 /// The longest unread request body, in bytes, that is read to keep the connection usable.
@@ -156,7 +156,7 @@ async fn answer(
                 };
                 let answer = run(&mut call, entry.route, operation, method, &target).await;
                 *body = call.body.take();
-                answer
+                answer.map(|response| translate::addresses(&call, response))
             }
         }
     } else {
@@ -178,7 +178,10 @@ async fn run(
             return Err(Failure::Forbidden("Permission denied: other datacenters cannot call this route".to_owned()));
         }
     } else if let Some(datacenter) = call.other_datacenter() {
-        return Box::pin(forward(call, &datacenter, method, target, None)).await;
+        return match operation.for_copy.filter(|_| !call.is_from_link && !call.api.cluster.is_agent()) {
+            Some(query) => Box::pin(copy_read::read(call, &datacenter, target, query)).await,
+            None => Box::pin(forward(call, &datacenter, method, target, None)).await,
+        };
     }
     let by = match call.agent {
         None => answered_by(call.api, route.path, &method, &call.params),

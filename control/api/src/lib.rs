@@ -16,6 +16,7 @@ mod catch_up;
 mod central_config;
 mod change_stream;
 pub mod console;
+mod copy_read;
 mod dispatch;
 mod for_agents;
 mod for_links;
@@ -44,6 +45,7 @@ mod server_read;
 mod tenancy;
 mod timestamp;
 mod transfer;
+mod translate;
 mod turns;
 mod unknown_input;
 

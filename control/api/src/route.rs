@@ -2,6 +2,7 @@
 
 use std::pin::Pin;
 
+use crate::question::StreamedQuery;
 use crate::reply::{Failure, Response};
 use crate::request::Call;
 use crate::route_schema::{Body, Parameter};
@@ -11,6 +12,9 @@ pub(crate) type ResponseFuture<'a> = Pin<Box<dyn Future<Output = Result<Response
 
 /// A handler.
 type Handler = for<'a> fn(&'a mut Call<'_>) -> ResponseFuture<'a>;
+
+/// Builds the query of a request about one service, for the rows of a datacenter.
+pub(crate) type CopyQuery = fn(&Call<'_>, &str) -> Result<StreamedQuery, Failure>;
 
 /// A path and its operations.
 pub(crate) struct Route {
@@ -64,6 +68,8 @@ pub(crate) struct Operation {
     /// Whether Consul does not have this operation.
     pub(crate) is_extension: bool,
     pub(crate) place: Place,
+    /// Present if a copy can serve the read for another datacenter.
+    pub(crate) for_copy: Option<CopyQuery>,
 }
 
 impl Operation {
@@ -83,6 +89,7 @@ impl Operation {
             also,
             is_extension: false,
             place: Place::Named,
+            for_copy: None,
         }
     }
 
@@ -114,6 +121,11 @@ impl Operation {
     /// Marks an operation that ignores `?dc=`.
     pub(crate) const fn local(self) -> Operation {
         Operation { place: Place::Local, ..self }
+    }
+
+    /// Marks a read of one service that a copy can serve.
+    pub(crate) const fn copied(self, query: CopyQuery) -> Operation {
+        Operation { for_copy: Some(query), ..self }
     }
 
     /// Marks an operation that Consul does not have.

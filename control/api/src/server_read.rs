@@ -77,7 +77,8 @@ pub(crate) async fn read(call: &Call<'_>, target: &str) -> Result<Response, Fail
                 call.api.last_answers.record(&question, &answer, may_be_old);
                 // A server that is cut off ends the wait early. It goes on at the agent's next server.
                 let is_unchanged = options.index.is_some_and(|index| index.0 == answer.index());
-                if !(is_leaderless && is_unchanged && begun.elapsed() < wait) {
+                // For another datacenter, the end of the wait tells the client that its link has failed.
+                if call.other_datacenter().is_some() || !(is_leaderless && is_unchanged && begun.elapsed() < wait) {
                     return Ok(response(answer));
                 }
             }
@@ -146,7 +147,7 @@ fn rights(call: &Call<'_>) -> Option<String> {
 }
 
 /// The age up to which the caller accepts an earlier response: by `max_stale`, and for a cached read by `Cache-Control`.
-fn age_max(call: &Call<'_>, options: &ReadOptions) -> Result<Option<Duration>, QueryError> {
+pub(crate) fn age_max(call: &Call<'_>, options: &ReadOptions) -> Result<Option<Duration>, QueryError> {
     let Some(header) = call.cache_control.as_ref().filter(|_| options.cached) else { return Ok(options.max_stale) };
     let header = header.to_str().map_err(|_| QueryError::CacheControl)?;
     check_cache_control(header)?;

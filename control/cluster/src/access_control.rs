@@ -3,10 +3,10 @@
 //! The HTTP API implements it, because it knows the rights that each request needs.
 
 use std::pin::Pin;
-use std::sync::Arc;
 
 use bytes::Bytes;
-use callboard_registry::{Command, Registry};
+use callboard_registry::Command;
+use futures_util::future::BoxFuture;
 use http::{Request, Response};
 use http_body_util::combinators::UnsyncBoxBody;
 use hyper::body::Incoming;
@@ -25,9 +25,8 @@ pub struct Agent {
 /// The response to a request of an agent's client.
 pub type AgentResponse<'a> = Pin<Box<dyn Future<Output = Response<UnsyncBoxBody<Bytes, std::io::Error>>> + Send + 'a>>;
 
-/// Responds to a lookup of a DNS name that a client sent to an agent, from a state of the registry. Fails when the
-/// lookup cannot be decoded.
-pub type NameLookup = Box<dyn Fn(Arc<Registry>, &Agent, &[u8]) -> Result<Vec<u8>, String> + Send + Sync>;
+/// Responds to a lookup of a DNS name that a client sent to an agent. Fails when the lookup cannot be decoded.
+pub type NameLookup = Box<dyn Fn(Agent, Vec<u8>) -> BoxFuture<'static, Result<Vec<u8>, String>> + Send + Sync>;
 
 /// Responds to a gRPC stream that a client opened at an agent.
 pub type StreamHandler =

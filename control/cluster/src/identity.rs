@@ -33,6 +33,8 @@ pub struct Identity {
     pub advertise: IpAddr,
     /// The address that other datacenters would use.
     pub advertise_wan: IpAddr,
+    /// Whether clients get the rows of other datacenters with their tagged addresses `wan`.
+    pub translates_addresses: bool,
     /// The address that the server port is bound to.
     pub bind: IpAddr,
     /// The addresses that client ports are bound to.

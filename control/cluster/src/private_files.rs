@@ -6,13 +6,14 @@ use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
 use std::path::Path;
 
 /// The files of a data directory, by name; those of the Raft log by their prefix.
-const OWN: [&str; 12] = [
+const OWN: [&str; 13] = [
     "log.redb",
     "lock",
     "cluster-id",
     "client-agent.json",
     "members.json",
     "datacenters.json",
+    "copies",
     "raft",
     "gossip.keys",
     "acl-tokens.json",

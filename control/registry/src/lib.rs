@@ -27,6 +27,7 @@ pub mod prepared_query;
 mod query;
 mod restore;
 mod row_change;
+pub mod service_copy;
 mod session;
 mod size;
 mod slot;

@@ -45,23 +45,25 @@ pub fn matching_instances<'a>(registry: &'a Registry, wanted: &QueryService) -> 
         .collect()
 }
 
-/// How many other datacenters a query without local matches would ask. Each counts as a failover that found nothing,
-/// because there is only one datacenter.
+/// The datacenters that a query without local matches tries, in order. `known` lists the others, the nearest first.
 #[must_use]
-pub fn failovers(wanted: &QueryService, ours: &str) -> u64 {
+pub fn failover_order(wanted: &QueryService, known: &[String]) -> Vec<String> {
     let failover = &wanted.failover;
-    let targets = failover.targets.iter().map(|target| target.datacenter.as_str()).filter(|name| !name.is_empty());
-    let mut others: Vec<String> = failover
-        .datacenters
-        .iter()
-        .map(String::as_str)
-        .chain(targets)
-        .map(str::to_ascii_lowercase)
-        .filter(|name| !name.eq_ignore_ascii_case(ours))
-        .collect();
-    others.sort_unstable();
-    others.dedup();
-    others.len() as u64
+    let nearest = known.iter().take(usize::try_from(failover.nearest_n).unwrap_or_default());
+    let named = failover.datacenters.iter().chain(failover.targets.iter().map(|target| &target.datacenter));
+    let mut order = Vec::new();
+    for name in nearest.chain(named).map(|name| name.to_ascii_lowercase()) {
+        if known.contains(&name) && !order.contains(&name) {
+            order.push(name);
+        }
+    }
+    order
+}
+
+/// Whether a query may try other datacenters.
+#[must_use]
+pub fn has_failover(QueryService { failover, .. }: &QueryService) -> bool {
+    failover.nearest_n > 0 || !failover.datacenters.is_empty() || !failover.targets.is_empty()
 }
 
 /// The origin of a query.

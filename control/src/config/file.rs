@@ -63,7 +63,7 @@ keys! {
         pub(super) ports: PortKeys,
         /// Owner and permissions of the Unix sockets in `addresses`.
         pub(super) unix_sockets: SocketKeys,
-        /// Adds the header `X-Consul-Translate-Addresses` to responses. Default: `false`.
+        /// Whether clients of this node get nodes and instances of other datacenters with their tagged addresses `wan`. Default: `false`.
         pub(super) translate_wan_addrs: Option<bool>,
         // Logging.
         /// `trace`, `debug`, `info`, `warn` or `err`; the variable `CALLBOARD_LOG` sets levels by target instead. Default:

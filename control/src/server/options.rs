@@ -40,6 +40,7 @@ pub(super) fn identity(
         domain: config.domain.clone(),
         advertise: net.advertise,
         advertise_wan: net.advertise_wan,
+        translates_addresses: config.http.translate_addresses,
         bind: net.bind,
         client: net.client.clone(),
         http_port: port(http),
@@ -167,6 +168,7 @@ pub(super) fn dns_options(config: &Config) -> DnsOptions {
     let seconds = |duration: GoDuration| u32::try_from(duration.to_std().as_secs()).unwrap_or(u32::MAX);
     let zone = Zone::new(&config.domain, config.alt_domain.as_deref(), &config.datacenter);
     let mut options = DnsOptions::new(zone);
+    options.translates_addresses = config.http.translate_addresses;
     options.node = Some(config.node_name.clone());
     let settings = &mut options.settings;
     settings.node_ttl = dns.node_ttl.map_or(settings.node_ttl, seconds);

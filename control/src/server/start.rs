@@ -18,6 +18,7 @@ use callboard_node::change_log::ChangeLog;
 use callboard_node::check::{CheckSettings, Checks, watch_with};
 use callboard_node::config_services::{ConfigServices, lacks_local_state};
 use callboard_node::connect::Authority;
+use callboard_node::copies::{Copies, Origin};
 use callboard_node::event::Events;
 use callboard_node::exec::Exec;
 use callboard_node::local_state::{self, Folder, LocalState};
@@ -154,11 +155,20 @@ impl Server {
                 Box::pin(async move { reloader.reload().await.map(|_| ()).map_err(|error| error.to_string()) }) as _
             }
         };
+        let copies = Copies::open(
+            cluster.clone(),
+            links.clone(),
+            acl.clone(),
+            folder.map(|folder| folder.join("copies")),
+            stop.clone(),
+        );
+        let finder = dns::Finder { cluster: cluster.clone(), acl: acl.clone(), copies: copies.clone() };
         let leave = CancellationToken::new();
         let changes = ChangeLog::default();
         let api = Api::new(Parts {
             cluster: cluster.clone(),
             links: links.clone(),
+            copies: copies.clone(),
             local: local.clone(),
             checks: checks.clone(),
             sessions: sessions.clone(),
@@ -188,7 +198,7 @@ impl Server {
             sessions: Some(Arc::new(sessions.clone())),
             checks: Some(Arc::new(checks.clone())),
             access_control: Some(api.clone()),
-            name_lookup: Some(dns::name_lookup(acl.clone())),
+            name_lookup: Some(finder.clone().for_agents()),
             streams: Some(callboard_xds::answer_agents(xds.clone())),
         });
         for address in &config.cluster.join {
@@ -201,7 +211,13 @@ impl Server {
             tasks.spawn(join_or_stop(cluster.clone(), config.cluster.clone(), stop.clone()));
         }
         if let Ok(port) = wan_port {
-            tasks.spawn(links.clone().serve(Box::new(port), vec![api.clone()], stop.clone()));
+            let origin = Origin { cluster: cluster.clone(), acl: acl.clone(), telemetry: telemetry.clone() };
+            tasks.spawn(copies.clone().run());
+            tasks.spawn(links.clone().serve(
+                Box::new(port),
+                vec![api.clone(), Arc::new(origin), Arc::new(finder.clone())],
+                stop.clone(),
+            ));
             tasks.spawn(links.clone().run(stop.clone()));
         }
         tasks.spawn(keep_registered(
@@ -264,15 +280,7 @@ impl Server {
         if !listeners.dns.is_empty() {
             let counters = telemetry.dns().clone();
             let (udp, tcp) = listeners.dns.into_iter().unzip();
-            tasks.spawn(dns::serve(
-                cluster.clone(),
-                acl.clone(),
-                dns_options(&config),
-                counters,
-                udp,
-                tcp,
-                stop.clone(),
-            ));
+            tasks.spawn(dns::serve(finder, dns_options(&config), counters, udp, tcp, stop.clone()));
         }
         port_report::log(&config, http, https, dns_address, grpc.0.or(grpc.1));
         info!(?http, ?https, dns = ?dns_address, grpc = ?grpc.0, grpc_tls = ?grpc.1, "serving");

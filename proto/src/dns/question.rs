@@ -74,7 +74,7 @@ pub enum Lookup {
     Address(IpAddr),
     /// The names of an address.
     Reverse(IpAddr),
-    /// An object in another datacenter: the name does not exist here.
+    /// An object in another datacenter, which [`Zone::in_datacenter`] can parse.
     ForeignDatacenter {
         /// The datacenter.
         datacenter: String,
@@ -107,6 +107,12 @@ impl Zone {
     #[must_use]
     pub fn datacenter(&self) -> &str {
         &self.datacenter
+    }
+
+    /// Returns the same domains as another datacenter serves them.
+    #[must_use]
+    pub fn in_datacenter(&self, datacenter: &str) -> Self {
+        Self { datacenter: datacenter.to_ascii_lowercase(), ..self.clone() }
     }
 
     /// Parses a name: labels joined by dots, the last dot optional.
@@ -183,8 +189,8 @@ fn split<'l, 'n>(labels: &'l [&'n str]) -> Option<(&'l [&'n str], &'n str, &'l [
         if matches!(*label, "service" | "node" | "query" | "addr" | "connect" | "ingress" | "virtual") {
             return Some((&labels[..place], label, &labels[place + 1..]));
         }
-        // In `_web._tcp.dc1` the kind "service" is implied.
-        if place > 0 && label.starts_with('_') {
+        // In `_web._tcp.dc1` the kind "service" is implied. `_all` stands for all datacenters.
+        if place > 0 && label.starts_with('_') && (*label != "_all" || place == 1) {
             return Some((&labels[..=place], "service", &labels[place + 1..]));
         }
     }

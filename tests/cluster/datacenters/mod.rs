@@ -1,3 +1,4 @@
 //! Several datacenters.
 
+mod copies;
 mod links;

@@ -28,6 +28,7 @@ pub(crate) const ROUTES: &[Route] = &[
     Route {
         path: "/v1/health/service/",
         operations: &[get("List the instances of a service with their checks", |call| Box::pin(service(call)))
+            .copied(|call, datacenter| Ok(Arc::new(service_query(call, false, datacenter)?)))
             .of("service")
             .with(&[READ, FILTER, NODES, TAGS, PASSING, CENTRAL])
             .returns(schema_of::<Vec<ServiceEntry>>())],
@@ -35,6 +36,7 @@ pub(crate) const ROUTES: &[Route] = &[
     Route {
         path: "/v1/health/connect/",
         operations: &[get("List the mesh proxies of a service with their checks", |call| Box::pin(connect(call)))
+            .copied(|call, datacenter| Ok(Arc::new(service_query(call, true, datacenter)?)))
             .of("service")
             .with(&[READ, FILTER, NODES, TAGS, PASSING, CENTRAL])
             .returns(schema_of::<Vec<ServiceEntry>>())],
@@ -203,9 +205,9 @@ async fn service(call: &Call<'_>) -> Result<Response, Failure> {
     service_health(call, false).await
 }
 
-async fn service_health(call: &Call<'_>, connect: bool) -> Result<Response, Failure> {
+fn service_query(call: &Call<'_>, connect: bool, datacenter: &str) -> Result<ServiceHealth, Failure> {
     let options = call.read_options()?;
-    let question = ServiceHealth {
+    Ok(ServiceHealth {
         name: service_name(call.argument("Missing service name")?)?,
         tags: tags(call),
         connect,
@@ -213,10 +215,14 @@ async fn service_health(call: &Call<'_>, connect: bool) -> Result<Response, Fail
         slots: !connect && call.params.has(SLOTS_PARAM),
         central: CentralConfig::of(call),
         filter: filter(&options)?,
-        datacenter: call.api.datacenter().clone(),
+        datacenter: datacenter.into(),
         pretty: call.pretty(),
         options,
-    };
+    })
+}
+
+async fn service_health(call: &Call<'_>, connect: bool) -> Result<Response, Failure> {
+    let question = service_query(call, connect, call.api.datacenter())?;
     read(call, &question.options, &question).await
 }
 

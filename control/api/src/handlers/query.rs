@@ -5,13 +5,14 @@ use std::sync::Arc;
 use callboard_cluster::View;
 use callboard_cluster::acl::{Access, Secret};
 use callboard_node::catalog::service_entry;
+use callboard_node::copies::{ALL, Failover};
 use callboard_proto::Index;
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::prepared::{QueryCreated, QueryExplained, QueryResult, QueryShown, ReadMeta};
 use callboard_proto::api::query::ReadOptions;
 use callboard_proto::prepared::{DEFINITION_MAX, QueryDefinition, uuid_form};
 use callboard_proto::text::Text;
-use callboard_registry::prepared_query::{Asker, failovers, matching_instances, sort_near};
+use callboard_registry::prepared_query::{Asker, has_failover, matching_instances, sort_near};
 use callboard_registry::{Command, QueryBody, QueryCommand, QueryRow, Registry, Resolved, Topic};
 use http::{HeaderValue, Method, StatusCode};
 
@@ -229,6 +230,23 @@ async fn execute(call: &Call<'_>, options: &ReadOptions, query: &str) -> Result<
         access.allows(Resource::Node, fit.node.name.as_str(), Level::Read)
             && access.allows(Resource::Service, fit.instance.service.as_str(), Level::Read)
     });
+    let mut failover = Failover { tried: 0, view: None };
+    if found.is_empty() && has_failover(&wanted) {
+        if call.api.cluster.is_agent() {
+            // Only servers have copies.
+            return Err(Failure::Elsewhere { datacenter: ALL.to_owned(), body: bytes::Bytes::new() });
+        }
+        let captured = Some(&query.token.0).filter(|token| !token.is_empty()).map(|token| Secret::new(token));
+        failover =
+            call.api.copies.fail_over(&wanted, &call.api.acl.token_of(captured.as_ref().or(call.token.as_ref()))).await;
+    }
+    let mut source = View { registry: view.registry.clone(), ..view };
+    let mut datacenter = call.api.datacenter().clone();
+    if let Some(copy) = &failover.view {
+        source = View { registry: copy.registry.clone(), known_leader: copy.is_live, last_contact: copy.age };
+        (found, datacenter) = (copy.matching(&wanted), copy.datacenter.as_str().into());
+    }
+    let (view, datacenter) = (source, &datacenter);
     fastrand::shuffle(&mut found);
     let asker = Asker { agent: Some(call.asked_node()), address: call.from };
     let near = options.near.as_deref().unwrap_or(&wanted.near);
@@ -238,9 +256,8 @@ async fn execute(call: &Call<'_>, options: &ReadOptions, query: &str) -> Result<
     if limit > 0 {
         found.truncate(limit);
     }
-    let datacenter = call.api.datacenter();
     let result = QueryResult {
-        failovers: if found.is_empty() { failovers(&wanted, datacenter) } else { 0 },
+        failovers: failover.tried,
         nodes: found.iter().map(|fit| service_entry(&view.registry, fit.node, fit.instance, datacenter)).collect(),
         service: wanted.service,
         dns: query.dns.clone(),

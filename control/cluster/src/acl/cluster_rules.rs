@@ -6,7 +6,7 @@ use callboard_proto::acl::Fallback;
 use serde::{Deserialize, Serialize};
 
 /// The settings that every decision depends on.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct AccessRules {
     /// Whether access control is on.
     pub enabled: bool,

@@ -99,7 +99,11 @@ impl Acl {
         if let Some(path) = settings.tokens_file.as_ref().filter(|_| settings.enabled) {
             tokens.read(path)?;
         }
-        Ok(Acl {
+        Ok(Acl::with_tokens(settings, tokens))
+    }
+
+    fn with_tokens(settings: AclSettings, tokens: AgentTokens) -> Acl {
+        Acl {
             settings,
             leader: RwLock::default(),
             cluster: None,
@@ -107,7 +111,17 @@ impl Acl {
             tokens: SharedTokens(Arc::new(RwLock::new(tokens))),
             kept: Cache::new(CACHED_MAX),
             read: Cache::new(PARSED_MAX),
-        })
+        }
+    }
+
+    /// Resolves tokens as a server of another datacenter does, which has these settings.
+    #[must_use]
+    pub fn of_datacenter(datacenter: &str, rules: AccessRules) -> Acl {
+        let (enabled, fallback, datacenter) = (rules.enabled, rules.fallback(), datacenter.into());
+        Acl::with_tokens(
+            AclSettings { enabled, fallback, datacenter, ..AclSettings::default() },
+            AgentTokens::default(),
+        )
     }
 
     /// Connects access control to the cluster. Until the leader has responded, a registry with the built-in policies

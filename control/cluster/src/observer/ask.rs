@@ -106,7 +106,9 @@ impl Cluster {
         mut request: Request<Bytes>,
         timeout: Duration,
     ) -> Result<(SocketAddr, Response<Bytes>), Error> {
-        let (server, shown) = (self.server().ok_or(Error::NoLeader)?, &self.forwarder.shown);
+        // A read replica has no server of its own.
+        let leader = || Some(self.forwarder.remote_leader().filter(|_| !self.observes())?.address);
+        let (server, shown) = (self.server().or_else(leader).ok_or(Error::NoLeader)?, &self.forwarder.shown);
         request.headers_mut().insert(LOG_INDEX, HeaderValue::from(shown.load(Ordering::Relaxed)));
         let response = self.forwarder.client.ask_over_http(server, request, timeout).await;
         let response = response.map_err(|error| self.left(server, &error.to_string()))?;

@@ -200,7 +200,7 @@ async fn answer(cluster: &Cluster, handlers: &RpcHandlers, caller: &Caller, requ
         "/internal/lookup" => {
             let look_up = handlers.name_lookup.as_ref().ok_or_else(not_served)?;
             let question: Vec<u8> = decode(&body).map_err(malformed)?;
-            look_up(cluster.registry(), &agent.unwrap_or_default(), &question).map_err(malformed)
+            look_up(agent.unwrap_or_default(), question).await.map_err(malformed)
         }
         "/internal/access" => {
             decode::<()>(&body).map_err(malformed)?;

@@ -36,7 +36,7 @@ impl RegistryView {
 #[derive(Clone)]
 pub(crate) struct Shared {
     pub(super) source: Source,
-    /// Set on a client agent without a copy of the registry.
+    /// Finds the rows that this node's registry lacks.
     pub(super) remote: Option<Arc<Remote>>,
     pub(super) options: Arc<DnsOptions>,
     pub(super) counters: Arc<DnsCounters>,

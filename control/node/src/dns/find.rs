@@ -19,6 +19,7 @@ use quick_cache::unsync::Cache;
 
 use super::context::RegistryView;
 use crate::catalog::gateway::ingress;
+use crate::copies::{instance_for_wan, node_for_wan};
 
 /// The maximum number of cached sets of rows.
 const SETS_MAX: usize = 4096;
@@ -34,6 +35,21 @@ pub(super) struct HealthyInstance {
     port: u16,
     /// Its weight, which depends on its health.
     weight: u16,
+}
+
+impl From<Fit<'_>> for HealthyInstance {
+    fn from(Fit { node, instance, weight }: Fit<'_>) -> Self {
+        Self { node: node.clone(), instance: instance.clone(), port: instance.port, weight }
+    }
+}
+
+impl HealthyInstance {
+    /// The instance as other datacenters reach it.
+    pub(super) fn for_wan(&self) -> Self {
+        let instance = Arc::new(instance_for_wan(&self.instance));
+        let port = if self.port == self.instance.port { instance.port } else { self.port };
+        Self { node: Arc::new(node_for_wan(&self.node)), instance, port, weight: self.weight }
+    }
 }
 
 /// A cache of healthy instances in one state of the registry.
@@ -139,13 +155,7 @@ fn find_query(RegistryView { registry, access, acl, .. }: &RegistryView, query: 
     let access = captured.as_ref().unwrap_or(access);
     let found =
         matching_instances(registry, &query.service).into_iter().filter(|fit| may_see(access, fit.node, fit.instance));
-    let healthy = |fit: Fit<'_>| HealthyInstance {
-        node: fit.node.clone(),
-        instance: fit.instance.clone(),
-        port: fit.instance.port,
-        weight: fit.weight,
-    };
-    found.map(healthy).collect()
+    found.map(HealthyInstance::from).collect()
 }
 
 /// Whether the query may see an instance and its node.
@@ -235,7 +245,7 @@ fn virtual_address(registry: &Registry, access: &Access, service: &str) -> Optio
     registry.virtual_address(&name).filter(|_| seen).map(IpAddr::from)
 }
 
-fn node_row<'a>(node: &'a Node, tag: Option<&str>) -> NodeRow<'a> {
+pub(super) fn node_row<'a>(node: &'a Node, tag: Option<&str>) -> NodeRow<'a> {
     let tagged = tag.and_then(|tag| node.tagged_addresses.get(tag)).filter(|address| !address.is_empty());
     NodeRow { name: node.name.as_str(), address: tagged.unwrap_or(&node.address), meta: &node.meta }
 }

@@ -1,37 +1,222 @@
-//! On a server: finds the rows for a name that a client looks up at an agent without a copy of the registry. The agent
-//! composes the response by its own settings.
+//! On a server: finds the rows for a client agent, and those of other datacenters. The asked node composes the response by
+//! its own settings.
+//!
+//! Remote services come from copies. Other remote names are looked up by a server of their datacenter.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use callboard_cluster::NameLookup;
 use callboard_cluster::acl::{Acl, Secret};
-use callboard_proto::NodeName;
+use callboard_cluster::links::{LinkHandler, whole_body};
+use callboard_cluster::{AgentResponse, Cluster, NameLookup};
 use callboard_proto::acl::rows::ANONYMOUS_SECRET;
-use callboard_proto::dns::Settings;
+use callboard_proto::dns::{Found, Lookup, Settings};
+use callboard_proto::{NodeName, ServiceName, ports};
 use callboard_registry::prepared_query::Asker;
+use futures_util::future::join_all;
+use http::{Request, Response};
+use http_body_util::{BodyExt as _, Limited};
+use hyper::body::Incoming;
 
 use super::context::RegistryView;
-use super::find::{InstanceCache, find_rows};
-use super::message::{Question, RowsByType};
+use super::find::{HealthyInstance, InstanceCache, find_rows, node_row};
+use super::message::{Foreign, FoundIn, FoundRows, Question, RowsByType, appended};
+use crate::copies::{ALL, Copies, CopyView, node_for_wan};
 
-/// Handles the lookups of client agents, with the permissions of each agent's token.
-#[must_use]
-pub fn name_lookup(acl: Arc<Acl>) -> NameLookup {
-    Box::new(move |registry, agent, question| {
-        let question: Question = postcard::from_bytes(question).map_err(|error| error.to_string())?;
-        let token = agent.token.clone().unwrap_or_else(|| Secret::new(ANONYMOUS_SECRET));
-        let access = acl.access_or_none(&registry, &token);
-        let node = NodeName::parse(&agent.name).ok();
-        let found = find(RegistryView::new(registry, access, &acl), node.as_ref(), question);
-        postcard::to_allocvec(&found).map_err(|error| error.to_string())
-    })
+/// The route of lookups on a link.
+const PATH: &str = "/link/lookup";
+/// How long a lookup may wait for other datacenters: less than a client agent waits for its server.
+const WAIT_MAX: Duration = Duration::from_millis(1800);
+/// The largest lookup on a link, in bytes.
+const QUESTION_MAX: usize = 1024 * 1024;
+
+/// Finds rows in all datacenters.
+#[derive(Clone)]
+pub struct Finder {
+    /// The registry of this datacenter.
+    pub cluster: Cluster,
+    /// Access control.
+    pub acl: Arc<Acl>,
+    /// The services of the others.
+    pub copies: Copies,
 }
 
-fn find(seen: RegistryView, agent: Option<&NodeName>, question: Question) -> RowsByType {
-    let Question { lookup, only_passing, service_ttl, client } = question;
-    let settings = Settings { service_ttl, ..Settings::default() };
-    let mut rows = InstanceCache::new(seen, only_passing);
-    let healthy = rows.healthy(&lookup);
-    let (asker, dice) = (Asker { agent, address: Some(client) }, fastrand::Rng::new());
-    RowsByType::new(|kind| find_rows(rows.seen(), &settings, &lookup, kind, &healthy, asker, &mut dice.clone()).into())
+/// One lookup.
+struct Search<'a> {
+    finder: &'a Finder,
+    question: Question,
+    token: &'a Secret,
+    agent: Option<&'a NodeName>,
+    translates_addresses: bool,
+    /// The datacenter of the client, whose rows are never translated.
+    home: &'a str,
+}
+
+fn nothing(place: FoundIn) -> RowsByType {
+    RowsByType::new(|_| FoundRows::Nothing).found_in(place)
+}
+
+impl Finder {
+    /// Handles the lookups of client agents, with the permissions of each agent's token.
+    #[must_use]
+    pub fn for_agents(self) -> NameLookup {
+        Box::new(move |agent, bytes| {
+            let finder = self.clone();
+            Box::pin(async move {
+                let (question, rest) = postcard::take_from_bytes(&bytes).map_err(|error| error.to_string())?;
+                let foreign = appended(rest).map_err(|error| error.to_string())?;
+                let token = agent.token.unwrap_or_else(|| Secret::new(ANONYMOUS_SECRET));
+                let found = finder.find(question, foreign, &token, NodeName::parse(&agent.name).ok().as_ref()).await;
+                postcard::to_allocvec(&found).map_err(|error| error.to_string())
+            })
+        })
+    }
+
+    pub(super) async fn find(
+        &self,
+        question: Question,
+        foreign: Foreign,
+        token: &Secret,
+        agent: Option<&NodeName>,
+    ) -> RowsByType {
+        let (Foreign { lookup, translates_addresses }, home) = (foreign, self.copies.links().own());
+        let mut search = Search { finder: self, question, token, agent, translates_addresses, home };
+        let found = async {
+            match lookup.map(|lookup| std::mem::replace(&mut search.question.lookup, lookup)) {
+                Some(Lookup::ForeignDatacenter { datacenter }) if datacenter == ALL => search.everywhere().await,
+                Some(Lookup::ForeignDatacenter { datacenter }) => search.elsewhere(&datacenter).await,
+                _ => search.here().await,
+            }
+        };
+        tokio::time::timeout(WAIT_MAX, found).await.unwrap_or_else(|_| nothing(FoundIn::Unreachable))
+    }
+}
+
+impl LinkHandler for Finder {
+    fn prefix(&self) -> &'static str {
+        PATH
+    }
+
+    fn answer_link(&self, home: String, request: Request<Incoming>) -> AgentResponse<'_> {
+        Box::pin(async move {
+            let body = Limited::new(request.into_body(), QUESTION_MAX)
+                .collect()
+                .await
+                .ok()
+                .map(http_body_util::Collected::to_bytes);
+            let found = match body.and_then(|body| postcard::from_bytes::<(Question, String, bool)>(&body).ok()) {
+                Some((question, token, translates_addresses)) => {
+                    let token = &Secret::new(&token);
+                    Search { finder: self, question, token, agent: None, translates_addresses, home: &home }
+                        .here()
+                        .await
+                }
+                None => nothing(FoundIn::Unreachable),
+            };
+            Response::new(whole_body(postcard::to_allocvec(&found).expect("rows are plain data and always encode")))
+        })
+    }
+}
+
+impl Search<'_> {
+    async fn here(&self) -> RowsByType {
+        let Finder { cluster, acl, copies } = self.finder;
+        let registry = cluster.registry();
+        let seen = || RegistryView::new(registry.clone(), acl.access_or_none(&registry, self.token), acl);
+        let found = self.rows(seen(), copies.links().own(), None);
+        let Lookup::Query { query } = &self.question.lookup else { return found };
+        let Some(resolved) = registry.resolve_query(query).ok().flatten().filter(|_| found.is_empty()) else {
+            return found;
+        };
+        let (wanted, captured) = (&resolved.query.service, &resolved.query.token.0);
+        let token = if captured.is_empty() { self.token } else { &Secret::new(captured) };
+        let Some(copy) = copies.fail_over(wanted, token).await.view else { return found };
+        self.rows(
+            seen(),
+            &copy.datacenter,
+            Some(copy.matching(wanted).into_iter().map(HealthyInstance::from).collect()),
+        )
+    }
+
+    async fn elsewhere(&self, datacenter: &str) -> RowsByType {
+        let copies = &self.finder.copies;
+        if copies.links().status(datacenter).is_none() {
+            return nothing(FoundIn::Here);
+        }
+        let copy = match &self.question.lookup {
+            Lookup::Address(_) => return nothing(FoundIn::Datacenter(datacenter.to_owned())),
+            // The targets of SRV records have to resolve during an outage too.
+            Lookup::Node { name } => NodeName::parse(name).ok().and_then(|name| {
+                let views =
+                    copies.of_datacenter(datacenter).into_iter().filter_map(|copy| copies.view(&copy, self.token));
+                views.filter(|view| view.registry.node(&name).is_some()).min_by_key(|view| view.age)
+            }),
+            _ => self.copy(datacenter).await,
+        };
+        match copy {
+            Some(copy) => self.rows_of_copy(copy),
+            None => self.ask(datacenter).await.unwrap_or_else(|| nothing(FoundIn::Unreachable)),
+        }
+    }
+
+    /// Datacenters whose link is down count only if the others have no instance.
+    async fn everywhere(&self) -> RowsByType {
+        if self.service().is_none() {
+            return nothing(FoundIn::Here);
+        }
+        let copies = join_all(self.finder.copies.datacenters().iter().map(|name| self.copy(name))).await;
+        let (live, stale): (Vec<_>, Vec<_>) = copies.into_iter().flatten().partition(|copy| copy.is_live);
+        let mut parts = vec![self.here().await];
+        parts.extend(live.into_iter().map(|copy| self.rows_of_copy(copy)));
+        if parts.iter().all(RowsByType::is_empty) {
+            parts.extend(stale.into_iter().map(|copy| self.rows_of_copy(copy)));
+        }
+        RowsByType::united(&parts).found_in(FoundIn::Datacenter(self.home.to_owned()))
+    }
+
+    fn service(&self) -> Option<ServiceName> {
+        let (Lookup::Service { service, .. } | Lookup::Connect { service }) = &self.question.lookup else {
+            return None;
+        };
+        ServiceName::parse(ports::split(service).0).ok()
+    }
+
+    async fn copy(&self, datacenter: &str) -> Option<CopyView> {
+        self.finder.copies.read(datacenter, &self.service()?, self.token).await
+    }
+
+    async fn ask(&self, datacenter: &str) -> Option<RowsByType> {
+        let body = postcard::to_allocvec(&(&self.question, self.token.reveal(), self.translates_addresses)).ok()?;
+        let response =
+            self.finder.copies.links().send(datacenter, Request::post(PATH).body(whole_body(body)).ok()?).await;
+        let body = response.ok().filter(|response| response.status().is_success())?.collect().await.ok()?;
+        RowsByType::decode(&body.to_bytes()).ok()
+    }
+
+    fn rows_of_copy(&self, copy: CopyView) -> RowsByType {
+        self.rows(RegistryView::new(copy.registry, copy.access, &self.finder.acl), &copy.datacenter, None)
+    }
+
+    /// The rows in a registry, or with `instead` those instances.
+    fn rows(&self, seen: RegistryView, datacenter: &str, instead: Option<Arc<[HealthyInstance]>>) -> RowsByType {
+        let Question { lookup, only_passing, service_ttl, client } = &self.question;
+        let settings = Settings { service_ttl: service_ttl.clone(), ..Settings::default() };
+        let mut rows = InstanceCache::new(seen, *only_passing);
+        let mut healthy = instead.unwrap_or_else(|| rows.healthy(lookup));
+        let translates = self.translates_addresses && datacenter != self.home;
+        if translates {
+            healthy = healthy.iter().map(HealthyInstance::for_wan).collect();
+        }
+        let (asker, dice) = (Asker { agent: self.agent, address: Some(*client) }, fastrand::Rng::new());
+        let found = RowsByType::new(|kind| {
+            match find_rows(rows.seen(), &settings, lookup, kind, &healthy, asker, &mut dice.clone()) {
+                Found::Node(row) if translates => {
+                    let node = NodeName::parse(row.name).ok().and_then(|name| rows.seen().registry.node(&name));
+                    node.map_or(FoundRows::Nothing, |node| Found::Node(node_row(&node_for_wan(node), None)).into())
+                }
+                found => found.into(),
+            }
+        });
+        found.found_in(FoundIn::Datacenter(datacenter.to_owned()))
+    }
 }

@@ -17,6 +17,29 @@ pub struct Question {
     pub(super) client: IpAddr,
 }
 
+/// Follows a [`Question`]. Earlier releases neither write nor read it.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(super) struct Foreign {
+    /// What is looked up in the other datacenter that the question names.
+    pub(super) lookup: Option<Lookup>,
+    pub(super) translates_addresses: bool,
+}
+
+/// Decodes a part at the end of a message, which earlier releases leave out.
+pub(super) fn appended<T: Default + serde::de::DeserializeOwned>(rest: &[u8]) -> postcard::Result<T> {
+    if rest.is_empty() { Ok(T::default()) } else { postcard::from_bytes(rest) }
+}
+
+/// Where rows were found.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum FoundIn {
+    #[default]
+    Here,
+    Datacenter(String),
+    /// The datacenter cannot be reached, and there is no copy.
+    Unreachable,
+}
+
 /// The rows that a server found; see [`Found`].
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[doc(hidden)]
@@ -50,18 +73,48 @@ pub(super) struct RowsByType {
     main: FoundRows,
     /// The rows for A and for AAAA questions, where tagged addresses make them differ.
     tagged: [Option<FoundRows>; 2],
+    pub(super) place: FoundIn,
 }
 
 impl RowsByType {
     pub(super) fn new(find: impl Fn(RecordType) -> FoundRows) -> RowsByType {
         let main = find(RecordType::Any);
         let tagged = [RecordType::A, RecordType::Aaaa].map(|kind| Some(find(kind)).filter(|rows| *rows != main));
-        RowsByType { main, tagged }
+        RowsByType { main, tagged, place: FoundIn::Here }
+    }
+
+    pub(super) fn found_in(self, place: FoundIn) -> RowsByType {
+        RowsByType { place, ..self }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        matches!(&self.main, FoundRows::Instances { rows, .. } if rows.is_empty()) || self.main == FoundRows::Nothing
+    }
+
+    /// Unites instances of several datacenters. SRV records then name their addresses, because node names may repeat.
+    pub(super) fn united(parts: &[RowsByType]) -> RowsByType {
+        RowsByType::new(|kind| {
+            let (mut all, mut common_ttl) = (Vec::new(), 0);
+            for part in parts {
+                if let FoundRows::Instances { rows, ttl, .. } = part.rows(kind) {
+                    all.extend_from_slice(rows);
+                    common_ttl = *ttl;
+                }
+            }
+            for row in &mut all {
+                let of_node = std::mem::take(&mut row.node.address);
+                if row.address.is_empty() {
+                    row.address = of_node;
+                }
+            }
+            FoundRows::Instances { rows: all, order: Order::Shuffled, ttl: common_ttl }
+        })
     }
 
     pub(super) fn decode(bytes: &[u8]) -> postcard::Result<RowsByType> {
         let (main, rest) = postcard::take_from_bytes(bytes)?;
-        Ok(RowsByType { main, tagged: if rest.is_empty() { [None, None] } else { postcard::from_bytes(rest)? } })
+        let (tagged, place) = appended(rest)?;
+        Ok(RowsByType { main, tagged, place })
     }
 
     pub(super) fn of(&self, record_type: RecordType) -> Found<'_> {

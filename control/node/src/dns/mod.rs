@@ -3,7 +3,8 @@
 //! `callboard_proto::dns` parses names and builds records. Here, `udp` and `tcp` own the sockets, `wire` is the message
 //! format, `respond` serves queries from the registry, `find` selects rows, and `recursor` forwards other names. Rows
 //! that the DNS token may not see are treated as missing. Responses come from this node's present state and never wait
-//! for a leader. A client agent without a copy of the registry has a server select the rows (`remote`, `lookup`).
+//! for a leader. A client agent without a copy of the registry has a server select the rows (`remote`, `lookup`), which
+//! is also how the rows of other datacenters are found.
 
 mod context;
 mod counters;
@@ -23,7 +24,7 @@ mod udp;
 mod wire;
 
 pub use counters::DnsCounters;
-pub use lookup::name_lookup;
+pub use lookup::Finder;
 #[doc(hidden)]
 pub use message::{FoundRows, Question};
 pub use options::{DnsOptions, RecursorStrategy};

@@ -17,6 +17,8 @@ pub struct DnsOptions {
     pub settings: Settings,
     /// Whether instances with status `warning` are left out.
     pub only_passing: bool,
+    /// Whether rows of other datacenters get their tagged addresses `wan`.
+    pub translates_addresses: bool,
     /// Whether names are compressed.
     pub compress: bool,
     /// The servers for other domains; empty refuses such queries.
@@ -49,6 +51,7 @@ impl DnsOptions {
             node: None,
             settings: Settings::default(),
             only_passing: false,
+            translates_addresses: false,
             compress: true,
             recursors: Vec::new(),
             recursor_timeout: Duration::from_secs(2),

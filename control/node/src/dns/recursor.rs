@@ -45,16 +45,13 @@ pub(super) async fn finish(
 ) -> Option<Vec<u8>> {
     let Read::Request(request) = read(message) else { return None };
     let step = match (step, &shared.remote) {
-        (Step::Ask(client), Some(remote)) => {
-            let lookup = shared.options.zone.lookup(&request.name).lookup;
-            match remote.find(&shared.options, &lookup, client).await {
-                Some(rows) => responder.answer_from(&request, carrier, &rows),
-                None => {
-                    responder.fail(&request);
-                    Step::Send
-                }
+        (Step::Ask(client), Some(remote)) => match remote.find(&shared.options, &request.name, client).await {
+            Some(rows) => responder.answer_from(&request, carrier, &rows),
+            None => {
+                responder.fail(&request);
+                Step::Send
             }
-        }
+        },
         (step, _) => step,
     };
     match step {
@@ -98,8 +95,7 @@ async fn resolve(shared: &Shared, responder: &mut Responder, host: &str, asked: 
         }
         let reply: Reply = match &shared.remote {
             Some(remote) => {
-                let lookup = shared.options.zone.lookup(&host).lookup;
-                let Some(rows) = remote.find(&shared.options, &lookup, Ipv4Addr::UNSPECIFIED.into()).await else {
+                let Some(rows) = remote.find(&shared.options, &host, Ipv4Addr::UNSPECIFIED.into()).await else {
                     break;
                 };
                 responder.own_records_from(&host, asked, &rows)

@@ -1,19 +1,18 @@
-//! On a client agent without a copy of the registry: has a server find the rows for a name. While no server responds,
-//! the last rows are served, unless the DNS token or its permissions have changed since.
+//! Finds the rows that this node's registry lacks. A client agent has a server find them. While no server responds,
+//! it serves the last rows, unless the DNS token or its permissions have changed since.
 
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Instant;
 
-use callboard_cluster::Cluster;
-use callboard_cluster::acl::Acl;
 use callboard_proto::acl::rows::SecretHash;
 use callboard_proto::dns::Lookup;
 use parking_lot::Mutex;
 use quick_cache::unsync::Cache;
 use tracing::debug;
 
-use super::message::{Question, RowsByType};
+use super::lookup::Finder;
+use super::message::{Foreign, FoundIn, Question, RowsByType};
 use super::options::DnsOptions;
 
 /// The maximum number of names whose last rows are remembered.
@@ -23,10 +22,12 @@ const TRIES: u32 = 2;
 
 /// Asks servers.
 pub(crate) struct Remote {
-    cluster: Cluster,
-    acl: Arc<Acl>,
-    last: Mutex<Cache<Lookup, LastRows>>,
+    finder: Finder,
+    last: Mutex<Cache<Name, LastRows>>,
 }
+
+/// A lookup, and what it means in the other datacenter that it names.
+type Name = (Lookup, Option<Lookup>);
 
 /// The DNS token, and the fingerprint of its permissions.
 type Rights = (SecretHash, Option<String>);
@@ -39,33 +40,47 @@ struct LastRows {
 }
 
 impl Remote {
-    pub(super) fn new(cluster: Cluster, acl: Arc<Acl>) -> Remote {
-        Remote { cluster, acl, last: Mutex::new(Cache::new(REMEMBERED_MAX)) }
+    pub(super) fn new(finder: Finder) -> Remote {
+        Remote { finder, last: Mutex::new(Cache::new(REMEMBERED_MAX)) }
     }
 
-    /// Whether a server has to be asked for the rows of a name.
-    pub(super) fn knows_more(lookup: &Lookup) -> bool {
-        !matches!(
-            lookup,
-            Lookup::Address(_) | Lookup::ForeignDatacenter { .. } | Lookup::Unknown | Lookup::OutsideDomain
-        )
+    /// Whether this node's registry lacks the rows for a name.
+    pub(super) fn knows_more(&self, lookup: &Lookup) -> bool {
+        match lookup {
+            Lookup::Address(_) | Lookup::Unknown | Lookup::OutsideDomain => false,
+            Lookup::ForeignDatacenter { .. } => true,
+            _ => self.finder.cluster.observes(),
+        }
     }
 
     /// The rows for a name; `None` if no server responds and the name was not looked up before.
-    pub(super) async fn find(&self, options: &DnsOptions, lookup: &Lookup, client: IpAddr) -> Option<Arc<RowsByType>> {
+    pub(super) async fn find(&self, options: &DnsOptions, name: &str, client: IpAddr) -> Option<Arc<RowsByType>> {
+        let lookup = options.zone.lookup(name).lookup;
+        let there = match &lookup {
+            Lookup::ForeignDatacenter { datacenter } => {
+                Some(options.zone.in_datacenter(datacenter).lookup(name).lookup)
+            }
+            _ => None,
+        };
+        let foreign = Foreign { lookup: there.clone(), translates_addresses: options.translates_addresses };
         let question = Question {
             lookup: lookup.clone(),
             only_passing: options.only_passing,
             service_ttl: options.settings.service_ttl.clone(),
             client,
         };
-        let question = postcard::to_allocvec(&question).ok()?;
-        let token = self.acl.dns_token();
+        let token = self.finder.acl.dns_token();
+        if !self.finder.cluster.is_agent() {
+            let rows = self.finder.find(question, foreign, &token, options.node.as_ref()).await;
+            return (rows.place != FoundIn::Unreachable).then(|| Arc::new(rows));
+        }
+        let (question, lookup) = (postcard::to_allocvec(&(question, foreign)).ok()?, &(lookup, there));
         for _ in 0..TRIES {
             let (asked, rights) = (Instant::now(), self.rights());
-            let rows = self.cluster.look_up(&token, &question).await;
+            let rows = self.finder.cluster.look_up(&token, &question).await;
             let rows = rows.map_err(|error| error.to_string());
             match rows.and_then(|rows| RowsByType::decode(&rows).map_err(|error| error.to_string())) {
+                Ok(rows) if rows.place == FoundIn::Unreachable => break,
                 Ok(rows) => {
                     let rows = Arc::new(rows);
                     let mut last = self.last.lock();
@@ -81,12 +96,12 @@ impl Remote {
     }
 
     /// The last rows for a name. Those for a tag leave out the instances that the whole service has lost since.
-    fn remembered(&self, lookup: &Lookup) -> Option<Arc<RowsByType>> {
+    fn remembered(&self, lookup: &Name) -> Option<Arc<RowsByType>> {
         let rights = self.rights();
         let all = self.last.lock();
         let last = all.get(lookup).filter(|last| last.rights == rights)?;
-        if let Lookup::Service { service, tag: Some(_) } = lookup
-            && let Some(whole) = all.get(&Lookup::Service { service: service.clone(), tag: None })
+        if let Lookup::Service { service, tag: Some(_) } = &lookup.0
+            && let Some(whole) = all.get(&(Lookup::Service { service: service.clone(), tag: None }, None))
             && whole.asked > last.asked
         {
             return Some(Arc::new(last.rows.still_in(&whole.rows)));
@@ -95,7 +110,10 @@ impl Remote {
     }
 
     fn rights(&self) -> Rights {
-        let token = self.acl.dns_token();
-        (token.hash(), self.acl.access_or_none(&self.cluster.registry(), &token).fingerprint().map(str::to_owned))
+        let token = self.finder.acl.dns_token();
+        (
+            token.hash(),
+            self.finder.acl.access_or_none(&self.finder.cluster.registry(), &token).fingerprint().map(str::to_owned),
+        )
     }
 }

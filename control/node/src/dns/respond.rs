@@ -7,13 +7,13 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
-use callboard_proto::dns::{Asked, Found, Lookup, Query, RecordType, Reply, Transport, answer};
-use callboard_registry::prepared_query::Asker;
+use callboard_proto::dns::{Asked, Found, Lookup, Query, RecordType, Reply, Transport, Zone, answer};
+use callboard_registry::prepared_query::{Asker, has_failover};
 
 use super::context::{Shared, Source};
 use super::counters::{DnsCounters, add};
 use super::find::{InstanceCache, find_rows};
-use super::message::RowsByType;
+use super::message::{FoundIn, RowsByType};
 use super::options::DnsOptions;
 use super::remote::Remote;
 use super::wire::{Code, Head, Read, Rejected, Request, Writer, flag, read};
@@ -52,8 +52,7 @@ pub(super) struct Responder {
     rows: InstanceCache,
     random: fastrand::Rng,
     writer: Writer,
-    /// Whether a server finds the rows.
-    asks: bool,
+    remote: Option<Arc<Remote>>,
 }
 
 impl Responder {
@@ -66,7 +65,7 @@ impl Responder {
             rows: InstanceCache::new((shared.source)(), options.only_passing),
             random: fastrand::Rng::new(),
             writer: Writer::new(options.compress),
-            asks: shared.remote.is_some(),
+            remote: shared.remote.clone(),
             options,
         }
     }
@@ -107,7 +106,7 @@ impl Responder {
         if asked.lookup == Lookup::OutsideDomain && !options.recursors.is_empty() {
             return Step::Forward;
         }
-        if self.asks && Remote::knows_more(&asked.lookup) {
+        if self.remote.as_ref().is_some_and(|remote| remote.knows_more(&asked.lookup)) {
             return Step::Ask(from);
         }
         let view = (self.source)();
@@ -117,10 +116,18 @@ impl Responder {
         }
         self.rows.update(view);
         let healthy = self.rows.healthy(&asked.lookup);
+        if let Lookup::Query { query } = &asked.lookup
+            && healthy.is_empty()
+            && self.remote.is_some()
+            && let Ok(Some(resolved)) = self.rows.seen().registry.resolve_query(query)
+            && has_failover(&resolved.query.service)
+        {
+            return Step::Ask(from);
+        }
         let asker = Asker { agent: options.node.as_ref(), address: Some(from) };
         let (seen, dice) = (self.rows.seen(), &mut self.random);
         let found = find_rows(seen, &options.settings, &asked.lookup, request.record_type, &healthy, asker, dice);
-        match compose(&options, request, carrier, &asked, found, self.random.u64(..)) {
+        match compose(&options, &options.zone, request, carrier, &asked, found, self.random.u64(..)) {
             Ok(reply) => {
                 self.send(request, carrier, reply);
                 Step::Send
@@ -132,8 +139,8 @@ impl Responder {
     /// Responds to a message from rows that a server found.
     pub(super) fn answer_from(&mut self, request: &Request<'_>, carrier: Carrier, rows: &RowsByType) -> Step {
         let options = self.options.clone();
-        let asked = options.zone.lookup(&request.name);
-        match compose(&options, request, carrier, &asked, rows.of(request.record_type), self.random.u64(..)) {
+        let (asked, zone) = asked_for(&options.zone, &request.name, rows);
+        match compose(&options, &zone, request, carrier, &asked, rows.of(request.record_type), self.random.u64(..)) {
             Ok(reply) => {
                 self.send(request, carrier, reply);
                 Step::Send
@@ -161,7 +168,8 @@ impl Responder {
         let options = self.options.clone();
         let random = self.random.u64(..);
         let query = Query { name: host, record_type, transport: Transport::Tcp, random, serial: serial() };
-        answer(&options.zone, &options.settings, &query, &options.zone.lookup(host), rows.of(record_type))
+        let (asked, zone) = asked_for(&options.zone, host, rows);
+        answer(&zone, &options.settings, &query, &asked, rows.of(record_type))
     }
 
     /// Writes a response, truncated to fit, and counts it.
@@ -244,9 +252,20 @@ impl Responder {
     }
 }
 
+/// What a name means where its rows were found, and the zone that names their nodes.
+fn asked_for<'z>(own: &'z Zone, name: &str, rows: &RowsByType) -> (Asked<'z>, Zone) {
+    let mut asked = own.lookup(name);
+    let FoundIn::Datacenter(origin) = &rows.place else { return (asked, own.clone()) };
+    if let Lookup::ForeignDatacenter { datacenter } = &asked.lookup {
+        asked.lookup = own.in_datacenter(datacenter).lookup(name).lookup;
+    }
+    (asked, own.in_datacenter(origin))
+}
+
 /// The reply to a question whose rows were found, or what other servers have to do for it.
 fn compose(
     options: &DnsOptions,
+    zone: &Zone,
     request: &Request<'_>,
     carrier: Carrier,
     asked: &Asked<'_>,
@@ -264,7 +283,7 @@ fn compose(
         random,
         serial: serial(),
     };
-    let reply = answer(&options.zone, &options.settings, &query, asked, found);
+    let reply = answer(zone, &options.settings, &query, asked, found);
     if request.record_type != RecordType::Cname && reply.hosts().iter().any(|host| options.can_resolve(host)) {
         return Err(Step::Resolve(Box::new(reply)));
     }

@@ -3,8 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use callboard_cluster::Cluster;
-use callboard_cluster::acl::Acl;
 use tokio::net::{TcpListener, UdpSocket};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
@@ -13,6 +11,7 @@ use tracing::warn;
 
 use super::context::{RegistryView, Shared, Source};
 use super::counters::DnsCounters;
+use super::lookup::Finder;
 use super::options::DnsOptions;
 use super::remote::Remote;
 use super::{tcp, udp};
@@ -26,15 +25,15 @@ const DRAIN_MAX: Duration = Duration::from_secs(2);
 
 /// Serves queries until `stop` is cancelled, then gives open ones `DRAIN_MAX` to finish.
 pub async fn serve(
-    cluster: Cluster,
-    acl: Arc<Acl>,
+    finder: Finder,
     options: DnsOptions,
     counters: Arc<DnsCounters>,
     udp: Vec<UdpSocket>,
     tcp: Vec<TcpListener>,
     stop: CancellationToken,
 ) {
-    let remote = cluster.observes().then(|| Arc::new(Remote::new(cluster.clone(), acl.clone())));
+    let remote = Some(Arc::new(Remote::new(finder.clone())));
+    let Finder { cluster, acl, .. } = finder;
     let source = move || {
         let registry = cluster.registry();
         let access = acl.dns_access(&registry);

@@ -47,6 +47,7 @@ pub(crate) const ROUTES: &[Route] = &[
     Route {
         path: "/v1/catalog/service/",
         operations: &[get("List the instances of a service", |call| Box::pin(service(call)))
+            .copied(|call, datacenter| Ok(Arc::new(service_query(call, false, datacenter)?)))
             .of("service")
             .with(&[READ, FILTER, NODES, TAGS, CENTRAL])
             .returns(schema_of::<Vec<CatalogService>>())],
@@ -54,6 +55,7 @@ pub(crate) const ROUTES: &[Route] = &[
     Route {
         path: "/v1/catalog/connect/",
         operations: &[get("List the mesh proxies of a service", |call| Box::pin(connect(call)))
+            .copied(|call, datacenter| Ok(Arc::new(service_query(call, true, datacenter)?)))
             .of("service")
             .with(&[READ, FILTER, NODES, TAGS, CENTRAL])
             .returns(schema_of::<Vec<CatalogService>>())],
@@ -267,18 +269,22 @@ impl BlockingQuery for ServiceNodes {
     }
 }
 
-async fn service_nodes(call: &Call<'_>, connect: bool) -> Result<Response, Failure> {
+fn service_query(call: &Call<'_>, connect: bool, datacenter: &str) -> Result<ServiceNodes, Failure> {
     let options = call.read_options()?;
-    let question = ServiceNodes {
+    Ok(ServiceNodes {
         name: service_name(call.argument("Missing service name")?)?,
         tags: tags(call),
         connect,
         central: CentralConfig::of(call),
         filter: filter(&options)?,
-        datacenter: call.api.datacenter().clone(),
+        datacenter: datacenter.into(),
         pretty: call.pretty(),
         options,
-    };
+    })
+}
+
+async fn service_nodes(call: &Call<'_>, connect: bool) -> Result<Response, Failure> {
+    let question = service_query(call, connect, call.api.datacenter())?;
     read(call, &question.options, &question).await
 }
 

@@ -1,0 +1,71 @@
+//! Keeps a copy current from the stream of its origin.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::time::{Duration, SystemTime};
+
+use bytes::BytesMut;
+use callboard_cluster::links::{Links, whole_body};
+use callboard_proto::api::query::escape;
+use http::Request;
+use http_body_util::BodyExt as _;
+use tokio::time::timeout;
+use tracing::debug;
+
+use super::copy::{Content, ServiceCopy};
+use super::update::{HEARTBEAT, PATH, Update};
+
+/// The pause before a stream is opened again, unless a link changes.
+const RETRY: Duration = Duration::from_secs(2);
+
+pub(super) async fn follow(copy: &ServiceCopy, links: &Links) {
+    loop {
+        let mut changes = links.subscribe();
+        let Err(error) = stream(copy, links).await;
+        let error = Some(error.to_string());
+        copy.state.send_if_modified(|state| {
+            let is_news = state.error.is_none();
+            if is_news {
+                debug!(datacenter = copy.datacenter, service = %copy.service, error, "a copy is not updated");
+            }
+            (state.is_live, state.error) = (false, error);
+            is_news
+        });
+        let _ = timeout(RETRY, changes.changed()).await;
+    }
+}
+
+async fn stream(copy: &ServiceCopy, links: &Links) -> Result<Infallible, Box<dyn std::error::Error + Send + Sync>> {
+    let (patience, stalled) = (3 * HEARTBEAT, |_| "the stream has stalled");
+    let request = Request::get(format!("{PATH}{}", escape(copy.service.as_str()))).body(whole_body(""))?;
+    let (head, mut body) =
+        timeout(patience, links.send(&copy.datacenter, request)).await.map_err(stalled)??.into_parts();
+    let (mut buffer, mut is_first) = (BytesMut::new(), true);
+    while let Some(frame) = timeout(patience, body.frame()).await.map_err(stalled)? {
+        buffer.extend_from_slice(&frame?.into_data().unwrap_or_default());
+        if !head.status.is_success() {
+            return Err(String::from_utf8_lossy(&buffer).into());
+        }
+        while let Some(update) = Update::take(&mut buffer)? {
+            apply(copy, update, std::mem::take(&mut is_first));
+        }
+    }
+    Err("the origin has ended the stream".into())
+}
+
+fn apply(copy: &ServiceCopy, Update { head, changed, removed }: Update, is_first: bool) {
+    let known = copy.state.borrow().content.clone().filter(|_| !is_first);
+    let is_news = known.as_ref().is_none_or(|known| known.head != head) || !changed.is_empty() || !removed.is_empty();
+    let content = is_news.then(|| {
+        let mut rows = known.as_ref().map_or_else(BTreeMap::new, |known| known.rows.clone());
+        for key in &removed {
+            rows.remove(key);
+        }
+        rows.extend(changed.into_iter().map(|row| (row.key(), row)));
+        Content::new(head, rows)
+    });
+    copy.state.send_if_modified(|state| {
+        (state.content, state.is_live, state.error, state.heard) = (content.or(known), true, None, SystemTime::now());
+        is_news
+    });
+}

@@ -1,0 +1,124 @@
+//! Streams a service to a server of another datacenter. The stream ends when this server is cut off from its leader.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use callboard_cluster::acl::Acl;
+use callboard_cluster::links::{LinkHandler, whole_body};
+use callboard_cluster::{AgentResponse, Cluster};
+use callboard_proto::api::query::Consistency;
+use callboard_proto::{Index, ServiceName};
+use callboard_registry::service_copy::{CopiedRow, RowKey};
+use callboard_registry::{Registry, Topic};
+use http::{Request, Response, StatusCode};
+use http_body_util::{BodyExt as _, StreamBody};
+use hyper::body::{Frame, Incoming};
+use tokio::time::Instant;
+
+use super::update::{HEARTBEAT, Head, PATH, Update};
+use crate::telemetry::{GaugeGuard, Telemetry};
+
+/// How long changes are collected for one update.
+const GATHER: Duration = Duration::from_millis(20);
+
+/// Serves the streams of copies.
+#[derive(Clone)]
+pub struct Origin {
+    /// The registry.
+    pub cluster: Cluster,
+    /// Access control, whose settings go with each copy.
+    pub acl: Arc<Acl>,
+    /// Counts each stream as a blocked read.
+    pub telemetry: Arc<Telemetry>,
+}
+
+impl LinkHandler for Origin {
+    fn prefix(&self) -> &'static str {
+        PATH
+    }
+
+    fn answer_link(&self, _: String, request: Request<Incoming>) -> AgentResponse<'_> {
+        Box::pin(async move {
+            match self.open(&request.uri().path()[PATH.len()..]).await {
+                Ok(feed) => {
+                    let frames = futures_util::stream::unfold(feed, |mut feed| async move {
+                        Some((Ok(Frame::data(feed.next().await?.encode())), feed))
+                    });
+                    Response::new(StreamBody::new(frames).boxed_unsync())
+                }
+                Err(reason) => {
+                    let mut response = Response::new(whole_body(reason));
+                    *response.status_mut() = StatusCode::INTERNAL_SERVER_ERROR;
+                    response
+                }
+            }
+        })
+    }
+}
+
+impl Origin {
+    async fn open(&self, name: &str) -> Result<Feed, String> {
+        let name = percent_encoding::percent_decode_str(name).decode_utf8_lossy();
+        let service = ServiceName::parse(&name).map_err(|error| error.to_string())?.folded();
+        // A server that lags, or has lost its data, must not set a copy back.
+        self.cluster.query(Consistency::Leader).await.map_err(|error| error.to_string())?;
+        let (origin, _waits) = (self.clone(), self.telemetry.waiter());
+        Ok(Feed { origin, service, sent: BTreeMap::new(), version: None, due: Instant::now(), _waits })
+    }
+}
+
+/// The generation of the registry, and the indexes of the service and of those that its proxies belong to.
+type Version = (u64, BTreeSet<(ServiceName, Index)>);
+
+struct Feed {
+    origin: Origin,
+    service: ServiceName,
+    sent: BTreeMap<RowKey, CopiedRow>,
+    version: Option<Version>,
+    /// When an update is sent even without a change.
+    due: Instant,
+    _waits: GaugeGuard,
+}
+
+impl Feed {
+    async fn next(&mut self) -> Option<Update> {
+        let cluster = self.origin.cluster.clone();
+        loop {
+            let services = self.version.iter().flat_map(|(_, services)| services);
+            // A new proxy may have any name.
+            let topics: Vec<Topic> =
+                services.map(|(name, _)| Topic::Service(name.clone())).chain([Topic::Services]).collect();
+            let mut subscription = cluster.hub().subscribe(&topics);
+            if cluster.is_cut_off() || cluster.is_diverged() {
+                return None;
+            }
+            if let Some(update) = self.update(&cluster.registry()) {
+                self.due = Instant::now() + HEARTBEAT;
+                return Some(update);
+            }
+            if tokio::time::timeout_at(self.due, subscription.changed()).await.is_ok() {
+                tokio::time::sleep(GATHER).await;
+            }
+        }
+    }
+
+    fn update(&mut self, registry: &Registry) -> Option<Update> {
+        let (index, mesh_index) = (registry.service_index(&self.service), registry.mesh_index(&self.service));
+        let head = Head { index, mesh_index, rules: self.origin.acl.rules() };
+        let mut update = Update { head, changed: Vec::new(), removed: Vec::new() };
+        let names = registry.mesh_service(&self.service).map(|(_, proxy)| &proxy.service).chain([&self.service]);
+        let version = Some((
+            registry.restore_generation(),
+            names.map(|name| (name.folded(), registry.service_index(name))).collect(),
+        ));
+        if version != self.version {
+            let rows = registry.rows_to_copy(&self.service);
+            let changed = rows.iter().filter(|(key, row)| self.sent.get(key) != Some(row));
+            update.changed = changed.map(|(_, row)| row.without_probes()).collect();
+            update.removed = self.sent.keys().filter(|key| !rows.contains_key(key)).cloned().collect();
+            (self.sent, self.version) = (rows, version);
+        }
+        (!update.changed.is_empty() || !update.removed.is_empty() || Instant::now() >= self.due).then_some(update)
+    }
+}

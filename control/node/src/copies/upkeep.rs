@@ -1,0 +1,72 @@
+//! Follows the services that rules name before any call needs them, and drops the copies that nobody reads.
+
+use std::time::Duration;
+
+use callboard_proto::ServiceName;
+use callboard_proto::config_entry::{ConfigEntry, EntryKind, ServiceResolver};
+use callboard_registry::prepared_query::failover_order;
+use callboard_registry::{Registry, Topic};
+
+use super::handle::{Copies, Entry};
+
+/// How long a copy is kept after its last read.
+const RETENTION: Duration = Duration::from_hours(72);
+/// The same for a service without instances.
+const EMPTY_RETENTION: Duration = Duration::from_mins(10);
+/// How often unread copies are looked for.
+const SWEEP: Duration = Duration::from_mins(1);
+
+impl Copies {
+    /// Runs until the node stops.
+    pub async fn run(self) {
+        let mut rules = self.0.cluster.hub().subscribe(&[Topic::Queries, Topic::Config(EntryKind::ServiceResolver)]);
+        let mut links = self.links().subscribe();
+        loop {
+            let known = self.datacenters();
+            let named = named(&self.0.cluster.registry(), &known).into_iter();
+            let _held: Vec<_> = named
+                .filter_map(|(datacenter, service)| self.follow(&datacenter, &ServiceName::parse(&service).ok()?))
+                .collect();
+            let is_over = |_: &_, entry: &mut Entry| {
+                let retention = if entry.copy.state.borrow().instances() > 0 { RETENTION } else { EMPTY_RETENTION };
+                let is_unread =
+                    !entry.is_held() && entry.copy.last_read.lock().elapsed().is_ok_and(|time| time > retention);
+                is_unread || self.links().status(&entry.copy.datacenter).is_none()
+            };
+            self.0.entries.lock().extract_if(.., is_over).for_each(|(_, entry)| self.discard(&entry));
+            tokio::select! {
+                () = self.0.stop.cancelled() => return,
+                _ = links.changed() => {}
+                () = rules.changed(), if !known.is_empty() => {}
+                () = tokio::time::sleep(SWEEP), if !known.is_empty() => {}
+            }
+        }
+    }
+}
+
+/// The datacenters and services that resolvers and prepared queries can lead to.
+fn named(registry: &Registry, known: &[String]) -> Vec<(String, String)> {
+    let mut named = Vec::new();
+    // The services of a template are known only when it is asked.
+    for wanted in registry.queries().map(|row| &row.definition.service).filter(|wanted| !wanted.service.contains("${"))
+    {
+        named.extend(failover_order(wanted, known).into_iter().map(|datacenter| (datacenter, wanted.service.clone())));
+    }
+    for row in registry.configs(EntryKind::ServiceResolver) {
+        if let ConfigEntry::Resolver(resolver) = &*row.entry {
+            let or_own = |service: &String| if service.is_empty() { resolver.name.clone() } else { service.clone() };
+            named.extend(
+                targets(resolver).map(|(datacenter, service)| (datacenter.to_ascii_lowercase(), or_own(service))),
+            );
+        }
+    }
+    named
+}
+
+fn targets(resolver: &ServiceResolver) -> impl Iterator<Item = (&String, &String)> {
+    let failovers = resolver.failover.values().flat_map(|failover| {
+        let listed = failover.datacenters.iter().map(|datacenter| (datacenter, &failover.service));
+        listed.chain(failover.targets.iter().map(|target| (&target.datacenter, &target.service)))
+    });
+    failovers.chain(resolver.redirect.iter().map(|redirect| (&redirect.datacenter, &redirect.service)))
+}
