@@ -48,6 +48,16 @@ impl WanServer {
         other.until_reached(&self.datacenter);
     }
 
+    /// Stops the process with SIGSTOP, and waits until none of its threads runs.
+    pub fn hang(&self) {
+        self.member.process.signal(rustix::process::Signal::STOP);
+        wait::until_true("the process to stop", START_LIMIT, || {
+            let threads = std::fs::read_dir(format!("/proc/{}/task", self.member.process.pid()));
+            let mut threads = threads.expect("the process exists").flatten();
+            threads.all(|thread| std::fs::read_to_string(thread.path().join("stat")).is_ok_and(|stat| stat.contains(") T ")))
+        });
+    }
+
     /// Waits until this server reaches a datacenter that has a leader.
     pub fn until_reached(&self, datacenter: &str) {
         wait::until_true(&format!("a link from {} to {datacenter}", self.member.name), START_LIMIT, || {

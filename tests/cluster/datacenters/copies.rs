@@ -111,7 +111,7 @@ fn a_copy_outlives_its_origin_and_a_restart_and_then_catches_up() {
         files().filter(|file| file.path().extension().is_some_and(|ending| ending == "copy")).count().to_string()
     });
 
-    two.member.process.signal(Signal::STOP);
+    two.hang();
     for restarts in [false, true] {
         if restarts {
             one.member.restart();
@@ -130,7 +130,7 @@ fn a_copy_outlives_its_origin_and_a_restart_and_then_catches_up() {
         assert_eq!(unknown.metadata.response_code, ResponseCode::ServFail);
     }
 
-    one.member.process.signal(Signal::STOP);
+    one.hang();
     two.member.process.signal(Signal::CONT);
     two.member.http.put_json("/v1/catalog/deregister", &json!({"Node": "n2"}));
     let check = json!({"HTTP": "http://127.0.0.1:1", "Interval": "24h", "Status": "passing"});

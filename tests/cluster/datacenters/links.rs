@@ -54,7 +54,7 @@ fn a_datacenter_that_hangs_fails_alone_and_can_be_removed() {
     one.link(&two);
     one.link(&three);
     three.until_reached("dc2");
-    two.member.process.signal(Signal::STOP);
+    two.hang();
     let (http, begun) = (one.member.http, Instant::now());
     assert_eq!(http.put("/v1/kv/a?dc=dc2", "x").status, 500);
     assert!(begun.elapsed() < Duration::from_secs(15));
