@@ -54,7 +54,9 @@ impl WanServer {
         wait::until_true("the process to stop", START_LIMIT, || {
             let threads = std::fs::read_dir(format!("/proc/{}/task", self.member.process.pid()));
             let mut threads = threads.expect("the process exists").flatten();
-            threads.all(|thread| std::fs::read_to_string(thread.path().join("stat")).is_ok_and(|stat| stat.contains(") T ")))
+            threads.all(|thread| {
+                std::fs::read_to_string(thread.path().join("stat")).is_ok_and(|stat| stat.contains(") T "))
+            })
         });
     }
 

@@ -17,6 +17,7 @@ use callboard_node::copies::Copies;
 use callboard_node::event::Events;
 use callboard_node::local_state::LocalState;
 use callboard_node::log_stream::LogStream;
+use callboard_node::replication::Replication;
 use callboard_node::session::Sessions;
 use callboard_node::telemetry::Telemetry;
 use callboard_node::traffic::TrafficTable;
@@ -44,6 +45,8 @@ pub struct Parts {
     pub links: Links,
     /// The services of other datacenters.
     pub copies: Copies,
+    /// The entries of the primary datacenter.
+    pub replication: Replication,
     /// The services and checks that are registered with this agent.
     pub local: LocalState,
     /// The checks that this node runs.
@@ -83,6 +86,7 @@ pub struct Api {
     pub(crate) cluster: Cluster,
     pub(crate) links: Links,
     pub(crate) copies: Copies,
+    pub(crate) replication: Replication,
     pub(crate) local: LocalState,
     pub(crate) checks: Checks,
     pub(crate) sessions: Sessions,
@@ -119,6 +123,7 @@ impl Api {
             cluster,
             links: parts.links,
             copies: parts.copies,
+            replication: parts.replication,
             local,
             checks,
             sessions,

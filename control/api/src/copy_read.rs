@@ -68,7 +68,7 @@ pub(crate) async fn read(
     }
     let ReadOptions { consistency, index, cached, .. } = read.options;
     if consistency == Consistency::Consistent {
-        return forward(call, datacenter, Method::GET, target, None).await;
+        return forward(call, datacenter, Method::GET, target).await;
     }
     // A copy has neither coordinates nor config entries.
     let needs_origin = read.options.near.is_some() || call.params.has("merge-central-config");
@@ -80,7 +80,7 @@ pub(crate) async fn read(
     let is_responsive = link.and_then(|link| link.last_contact).is_some_and(|time| time < RESPONSIVE);
     if !prefers_copy && is_responsive && !read.parts(call)?.is_empty() {
         let patience = if index.is_some() { Duration::MAX } else { api.copies.patience(datacenter) };
-        match timeout(patience, forward(call, datacenter, Method::GET, target, None)).await {
+        match timeout(patience, forward(call, datacenter, Method::GET, target)).await {
             Ok(Ok(response)) if !response.status().is_server_error() => return Ok(response),
             _ => read.options.wait = Some(Duration::from_millis(1)),
         }
@@ -88,7 +88,7 @@ pub(crate) async fn read(
     let (mut parts, index) = read.wait(call).await?;
     match parts.first_mut() {
         Some((view, _)) => view.is_live &= prefers_copy,
-        None => return forward(call, datacenter, Method::GET, target, None).await,
+        None => return forward(call, datacenter, Method::GET, target).await,
     }
     Ok(read.answer(call, &parts, index))
 }

@@ -20,7 +20,7 @@ use hyper::body::Incoming;
 use percent_encoding::percent_decode_str;
 
 use crate::catch_up::catch_up;
-use crate::forward::forward;
+use crate::forward::{forward, to_primary};
 use crate::relay::{AnsweredBy, answered_by, relay};
 use crate::reply::{self, Failure, Response};
 use crate::request::{Call, FromAgent, FromLink};
@@ -98,7 +98,7 @@ async fn answer(
         .is_some_and(|name| name.as_bytes().starts_with(crate::request::GO_CLIENT.as_bytes()));
     let accept_changes = accepted.is_some_and(change_stream::is_accepted);
     let agent = parts.extensions.get::<FromAgent>().map(|FromAgent(node)| node.clone());
-    let is_from_link = parts.extensions.get::<FromLink>().is_some();
+    let link = parts.extensions.get::<FromLink>().copied();
     let token = if api.acl.is_enabled() { token(&parts.headers) } else { None };
     if let Err(failure) = admit(api, &parts, peer, token.as_ref()) {
         return (None, with_common_headers(api, failure.into_response()));
@@ -151,7 +151,8 @@ async fn answer(
                     token,
                     body: body.take(),
                     agent,
-                    is_from_link,
+                    link,
+                    received: Bytes::new(),
                     unknown: Vec::new(),
                 };
                 let answer = run(&mut call, entry.route, operation, method, &target).await;
@@ -174,14 +175,16 @@ async fn run(
     target: &str,
 ) -> Result<Response, Failure> {
     if operation.place == Place::Local {
-        if call.is_from_link {
+        if call.link.is_some() {
             return Err(Failure::Forbidden("Permission denied: other datacenters cannot call this route".to_owned()));
         }
     } else if let Some(datacenter) = call.other_datacenter() {
-        return match operation.for_copy.filter(|_| !call.is_from_link && !call.api.cluster.is_agent()) {
+        return match operation.for_copy.filter(|_| call.link.is_none() && !call.api.cluster.is_agent()) {
             Some(query) => Box::pin(copy_read::read(call, &datacenter, target, query)).await,
-            None => Box::pin(forward(call, &datacenter, method, target, None)).await,
+            None => Box::pin(forward(call, &datacenter, method, target)).await,
         };
+    } else if operation.place == Place::Primary && call.api.replication.is_secondary() {
+        return Box::pin(to_primary(call, method, target)).await;
     }
     let by = match call.agent {
         None => answered_by(call.api, route.path, &method, &call.params),
@@ -189,7 +192,7 @@ async fn run(
     };
     // Boxed, because the state of the largest branch is copied for every request.
     match by {
-        AnsweredBy::Leader => Box::pin(relay(call, method, target, None)).await,
+        AnsweredBy::Leader => Box::pin(relay(call, method, target)).await,
         AnsweredBy::Server => Box::pin(server_read::read(call, target)).await,
         AnsweredBy::ThisNode => {
             let writes = is_write(&method);
@@ -198,8 +201,9 @@ async fn run(
             }
             catch_up(call, route.path, writes).await?;
             let mut response = match (operation.run)(call).await {
-                Err(Failure::Elsewhere { datacenter, body }) => {
-                    return Box::pin(forward(call, &datacenter, method, target, Some(body))).await;
+                Err(Failure::NotPrimary) => return Box::pin(to_primary(call, method, target)).await,
+                Err(Failure::Elsewhere(datacenter)) => {
+                    return Box::pin(forward(call, &datacenter, method, target)).await;
                 }
                 answer => answer.unwrap_or_else(Failure::into_response),
             };

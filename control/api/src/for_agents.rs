@@ -45,7 +45,8 @@ impl AccessControl for Api {
             token: Some(token),
             body: None,
             agent: None,
-            is_from_link: false,
+            link: None,
+            received: bytes::Bytes::new(),
             unknown: Vec::new(),
         };
         let own = self.node_of(agent);

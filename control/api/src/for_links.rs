@@ -11,7 +11,7 @@ use hyper::body::Incoming;
 
 use crate::api::Api;
 use crate::dispatch::{self, Peer};
-use crate::forward::ASKED_NODE;
+use crate::forward::{ASKED_NODE, FOR_PRIMARY, GLOBAL_INDEX};
 use crate::request::{FromAgent, FromLink};
 
 impl LinkHandler for Api {
@@ -24,13 +24,18 @@ impl LinkHandler for Api {
         if let Some(node) = node.and_then(|node| NodeName::parse(&node).ok()) {
             request.extensions_mut().insert(FromAgent(node));
         }
-        request.extensions_mut().insert(FromLink);
+        let link = if request.headers().contains_key(FOR_PRIMARY) { FromLink::ForPrimary } else { FromLink::Named };
+        request.extensions_mut().insert(link);
         // The default token of this server is for its own clients.
         if request.headers().get(TOKEN).is_none_or(|token| token.as_bytes().trim_ascii().is_empty()) {
             request.headers_mut().insert(TOKEN, HeaderValue::from_static(ANONYMOUS_SECRET));
         }
         Box::pin(async move {
-            dispatch::handle(self, request, Peer { address: None, tls: false }).await.map(BodyExt::boxed_unsync)
+            let mut response = dispatch::handle(self, request, Peer { address: None, tls: false }).await;
+            if link == FromLink::ForPrimary {
+                response.headers_mut().insert(GLOBAL_INDEX, self.cluster.registry().global_index().0.into());
+            }
+            response.map(BodyExt::boxed_unsync)
         })
     }
 }

@@ -6,7 +6,6 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use callboard_proto::api::agent::NODE_PARAM;
 use callboard_proto::api::meta::TOKEN;
 use callboard_proto::api::query::Params;
@@ -22,7 +21,7 @@ use crate::response_body::ResponseBody;
 use crate::transfer;
 
 /// The largest body of a relayed request except an archive, in bytes: the largest accepted limit for a value.
-const BODY_MAX: usize = 2 * 1024 * 1024;
+pub(crate) const BODY_MAX: usize = 2 * 1024 * 1024;
 /// The route of archives, which are streamed.
 pub(crate) const SNAPSHOT: &str = "/v1/snapshot";
 /// How long a relayed restore may take.
@@ -68,7 +67,7 @@ fn is_mesh(route: &str) -> bool {
 /// Whether the leader responds to a request to an agent with a copy of the registry.
 fn is_for_leader(api: &Api, route: &str, method: &Method) -> bool {
     let writes = method != Method::GET && method != Method::OPTIONS;
-    if (route == SNAPSHOT && writes) || route.ends_with("/datacenters") {
+    if (route == SNAPSHOT && writes) || route.contains("/datacenters") {
         // Only servers know the quota and the links.
         return api.cluster.is_agent();
     }
@@ -77,14 +76,8 @@ fn is_for_leader(api: &Api, route: &str, method: &Method) -> bool {
         && api.acl.is_leader_guarded()
 }
 
-/// Sends a request to the leader and returns its response. `target` is the path and the query as received, and
-/// `body` the body if a handler has read it.
-pub(crate) async fn relay(
-    call: &mut Call<'_>,
-    method: Method,
-    target: &str,
-    body: Option<Bytes>,
-) -> Result<Response, Failure> {
+/// Sends a request to the leader and returns its response. `target` is the path and the query as received.
+pub(crate) async fn relay(call: &mut Call<'_>, method: Method, target: &str) -> Result<Response, Failure> {
     let invalid =
         |error: http::Error| Failure::BadRequest(format!("the request cannot be passed to the leader: {error}"));
     let token = call.api.acl.token_of(call.token.as_ref());
@@ -98,19 +91,11 @@ pub(crate) async fn relay(
             request.header(http::header::USER_AGENT, if call.is_go_client { crate::request::GO_CLIENT } else { "" });
         Box::pin(relay_archive(call, request.body(()).map_err(invalid)?)).await?
     } else {
-        let request = request.body(whole(call, body).await?).map_err(invalid)?;
+        let request = request.body(call.body(BODY_MAX).await?).map_err(invalid)?;
         call.api.cluster.ask_leader_over_http(request).await?.map(ResponseBody::Whole)
     };
     without_connection_headers(response.headers_mut());
     Ok(response)
-}
-
-/// The body of a request that is passed on.
-pub(crate) async fn whole(call: &mut Call<'_>, read: Option<Bytes>) -> Result<Bytes, Failure> {
-    match read {
-        Some(body) => Ok(body),
-        None => call.body(BODY_MAX).await,
-    }
 }
 
 async fn relay_archive(call: &mut Call<'_>, request: Request<()>) -> Result<Response, Failure> {

@@ -64,7 +64,10 @@ pub(crate) enum Failure {
     Datacenter,
     /// The body names another datacenter, to which `dispatch` forwards the request.
     #[error("No path to datacenter")]
-    Elsewhere { datacenter: String, body: bytes::Bytes },
+    Elsewhere(String),
+    /// The request writes a global entry in a secondary, so `dispatch` forwards it to the primary.
+    #[error("this datacenter is not the primary")]
+    NotPrimary,
     /// The request is rejected with a text that clients know. Consul sends these with status 500.
     #[error("{0}")]
     Refused(String),
@@ -139,7 +142,9 @@ impl Failure {
             Failure::NeedsUpgrade => StatusCode::CONFLICT,
             Failure::TooLarge(_) => StatusCode::PAYLOAD_TOO_LARGE,
             Failure::Incomplete(_) => StatusCode::REQUEST_TIMEOUT,
-            Failure::Datacenter | Failure::Elsewhere { .. } | Failure::Refused(_) => StatusCode::INTERNAL_SERVER_ERROR,
+            Failure::Datacenter | Failure::Elsewhere(_) | Failure::NotPrimary | Failure::Refused(_) => {
+                StatusCode::INTERNAL_SERVER_ERROR
+            }
             Failure::Cluster(error) => match error {
                 callboard_cluster::Error::Refused(
                     Refusal::UnknownInstance(_)

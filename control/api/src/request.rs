@@ -8,6 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use callboard_cluster::acl::{Access, Secret};
 use callboard_node::local_state::{Writer, Written};
+use callboard_proto::acl::rows::TokenRow;
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::agent::{NODE_ADDRESS_PARAM, NODE_PARAM};
 use callboard_proto::api::limits::ADDRESS_MAX;
@@ -54,10 +55,12 @@ pub(crate) struct Call<'a> {
     pub(crate) token: Option<Secret>,
     /// The body, until it is read.
     pub(crate) body: Option<RequestBody>,
+    /// The body after it was read, for a request that is forwarded then.
+    pub(crate) received: Bytes,
     /// The node of the client agent that passed the request on.
     pub(crate) agent: Option<NodeName>,
-    /// Whether a server of another datacenter passed the request on.
-    pub(crate) is_from_link: bool,
+    /// Present if a server of another datacenter passed the request on.
+    pub(crate) link: Option<FromLink>,
     /// The unknown fields and parameters that were found so far; see [`crate::unknown_input`].
     pub(crate) unknown: Vec<String>,
 }
@@ -67,8 +70,13 @@ pub(crate) struct Call<'a> {
 pub(crate) struct FromAgent(pub(super) NodeName);
 
 /// Marks a request that came over a link.
-#[derive(Clone)]
-pub(crate) struct FromLink;
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum FromLink {
+    /// It names this datacenter.
+    Named,
+    /// It is a global write, whichever datacenter it names.
+    ForPrimary,
+}
 
 impl Call<'_> {
     /// The options that every read accepts.
@@ -86,13 +94,20 @@ impl Call<'_> {
     /// The datacenter that the query names, in lower case, unless it is this one.
     pub(crate) fn other_datacenter(&self) -> Option<String> {
         let mut names = self.params.all("dc").chain(self.params.all("datacenter"));
-        names.find(|name| self.check_datacenter(name).is_err()).map(str::to_ascii_lowercase)
+        names
+            .find(|name| self.check_datacenter(name).is_err() && self.link != Some(FromLink::ForPrimary))
+            .map(str::to_ascii_lowercase)
     }
 
     /// Ends the handler if the body names another datacenter, so that the request is forwarded there.
-    pub(crate) fn stay_in(&self, datacenter: &str, body: &Bytes) -> Result<(), Failure> {
-        let elsewhere = |_| Failure::Elsewhere { datacenter: datacenter.to_ascii_lowercase(), body: body.clone() };
-        self.check_datacenter(datacenter).map_err(elsewhere)
+    pub(crate) fn stay_in(&self, datacenter: &str) -> Result<(), Failure> {
+        self.check_datacenter(datacenter).map_err(|_| Failure::Elsewhere(datacenter.to_ascii_lowercase()))
+    }
+
+    /// Ends the handler if it would write a global token in a secondary, so that the request is forwarded to the primary.
+    pub(crate) fn stay_for(&self, token: Option<&TokenRow>) -> Result<(), Failure> {
+        let stays = token.is_some_and(|token| token.local) || !self.api.replication.is_secondary();
+        if stays { Ok(()) } else { Err(Failure::NotPrimary) }
     }
 
     /// Rejects any datacenter but this one; an empty name means this one.
@@ -177,13 +192,13 @@ impl Call<'_> {
 
     /// Reads the whole body, at most `max` bytes.
     pub(crate) async fn body(&mut self, max: usize) -> Result<Bytes, Failure> {
-        let Some(sent) = &mut self.body else { return Ok(Bytes::new()) };
+        let Some(sent) = &mut self.body else { return Ok(self.received.clone()) };
         if let Some(length) = sent.length().filter(|length| *length > max as u64) {
             return Err(too_large(Some(length), max));
         }
         // Boxed, so that other requests have a small state.
         let whole = Box::pin(collect(sent.ask(), max)).await?;
-        self.body = None;
+        (self.body, self.received) = (None, whole.clone());
         Ok(whole)
     }
 

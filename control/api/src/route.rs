@@ -49,6 +49,8 @@ pub(crate) enum Place {
     Local,
     /// In the datacenter that the request names.
     Named,
+    /// In the primary of the datacenter that the request names.
+    Primary,
 }
 
 /// One method of a path: its handler and its description.
@@ -121,6 +123,11 @@ impl Operation {
     /// Marks an operation that ignores `?dc=`.
     pub(crate) const fn local(self) -> Operation {
         Operation { place: Place::Local, ..self }
+    }
+
+    /// Marks a write of global entries.
+    pub(crate) const fn at_primary(self) -> Operation {
+        Operation { place: Place::Primary, ..self }
     }
 
     /// Marks a read of one service that a copy can serve.

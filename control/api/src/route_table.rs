@@ -49,6 +49,7 @@ const FAMILIES: &[&[Route]] = &[
     health::ROUTES,
     kv::ROUTES,
     operator::autopilot::ROUTES,
+    operator::datacenters::ROUTES,
     operator::keyring::ROUTES,
     operator::raft::ROUTES,
     operator::usage::ROUTES,

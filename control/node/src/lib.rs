@@ -24,6 +24,7 @@ pub mod local_state;
 pub mod log_stream;
 mod presence;
 pub mod presence_loss;
+pub mod replication;
 pub mod session;
 pub mod telemetry;
 pub mod text;

@@ -33,6 +33,7 @@ impl Registry {
             Command::Txn(ops) => self.apply_txn(ops, &mut change),
             Command::Autopilot(command) => self.apply_autopilot(command, &mut change),
             Command::Decide(command) => self.decide(command, &mut change),
+            Command::Replicate(command) => self.replicate(*command, &mut change),
             Command::KeepAddresses(write) => {
                 self.mesh.defer_releases();
                 let outcome = match write {

@@ -15,7 +15,7 @@ use imbl::OrdMap;
 use serde::ser::SerializeSeq as _;
 use serde::{Deserialize, Serialize, Serializer};
 
-use crate::command::{DECISION_COMMANDS, Hidden, QueryBody, SECRET_COMMANDS, value_bytes};
+use crate::command::{DECISION_COMMANDS, Hidden, QueryBody, REPLICATION_COMMANDS, SECRET_COMMANDS, value_bytes};
 use crate::decoder::Decoder;
 use crate::size::key_size;
 use crate::state::Registry;
@@ -32,6 +32,8 @@ const FORMAT: u8 = 6;
 const FORMAT_WITH_SECRETS: u8 = 7;
 /// [`FORMAT_WITH_SECRETS`] followed by operators' decisions. Written only while there are decisions.
 const FORMAT_WITH_DECISIONS: u8 = 8;
+/// [`FORMAT_WITH_DECISIONS`] followed by the row of the primary datacenter. Written only if there is one.
+const FORMAT_WITH_PRIMARY: u8 = 9;
 
 type Keys = OrdMap<KvKey, Arc<KvEntry>>;
 
@@ -42,7 +44,7 @@ pub enum CheckpointError {
     #[error("checkpoint bytes")]
     Io(#[from] std::io::Error),
     /// Another version wrote it.
-    #[error("checkpoint format {0} is unknown; this version reads formats {FORMAT} to {FORMAT_WITH_DECISIONS}")]
+    #[error("checkpoint format {0} is unknown; this version reads formats {FORMAT} to {FORMAT_WITH_PRIMARY}")]
     Format(u8),
     /// The bytes are damaged.
     #[error("checkpoint is damaged")]
@@ -245,6 +247,7 @@ impl Registry {
     pub fn write_to(&self, mut to: &mut dyn Write) -> Result<(), CheckpointError> {
         let secrets: Vec<(&Text, &Hidden)> = self.acl.secrets.iter().collect();
         let format = match (self.decisions.is_empty(), secrets.is_empty()) {
+            _ if self.primary.is_some() => FORMAT_WITH_PRIMARY,
             (true, true) => FORMAT,
             (true, false) => FORMAT_WITH_SECRETS,
             (false, _) => FORMAT_WITH_DECISIONS,
@@ -257,6 +260,9 @@ impl Registry {
         if format >= FORMAT_WITH_DECISIONS {
             postcard::to_io(&self.decisions().collect::<Vec<_>>(), &mut to)?;
         }
+        if format >= FORMAT_WITH_PRIMARY {
+            postcard::to_io(&self.primary, &mut to)?;
+        }
         Ok(())
     }
 
@@ -264,6 +270,7 @@ impl Registry {
     #[must_use]
     pub fn commands_in(state: &[u8]) -> u32 {
         match state.first() {
+            Some(&FORMAT_WITH_PRIMARY) => REPLICATION_COMMANDS,
             Some(&FORMAT_WITH_DECISIONS) => DECISION_COMMANDS,
             Some(&FORMAT_WITH_SECRETS) => SECRET_COMMANDS,
             _ => 0,
@@ -294,7 +301,7 @@ impl Registry {
     fn read_with(&self, from: &mut dyn Read, keys: KeyReader) -> Result<Registry, CheckpointError> {
         let mut from = Decoder::new(from);
         let format: u8 = from.value()??;
-        if !(FORMAT..=FORMAT_WITH_DECISIONS).contains(&format) {
+        if !(FORMAT..=FORMAT_WITH_PRIMARY).contains(&format) {
             return Err(CheckpointError::Format(format));
         }
         let rows = CheckpointV1::read(&mut from, self, keys)?;
@@ -304,6 +311,9 @@ impl Registry {
         let mut registry = rows.into_registry().map_err(CheckpointError::Inconsistent)?;
         registry.acl.secrets = secrets.into_iter().collect();
         registry.decisions = decisions.into_iter().map(|row| (row.key(), row)).collect();
+        if format >= FORMAT_WITH_PRIMARY {
+            registry.primary = from.value()??;
+        }
         registry.verify().map_err(CheckpointError::Inconsistent)?;
         Ok(registry)
     }

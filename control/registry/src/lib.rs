@@ -19,6 +19,7 @@ mod decision;
 mod decoder;
 mod excerpt;
 mod excerpt_changes;
+mod global;
 mod invariants;
 mod kv;
 mod mesh;
@@ -43,10 +44,11 @@ mod tests;
 pub use checkpoint::CheckpointError;
 pub use command::{
     ADDRESS_COMMANDS, AclCommand, AclRefusal, AutopilotCommand, AutopilotSettings, COORDINATES_MAX, CaRoot, CaSettings,
-    Command, CommercialSettings, ConnectCommand, DECISION_COMMANDS, DecisionCommand, DecisionVerb, Hidden, KvCondition,
-    KvVerb, MeshWrite, Missing, NEWEST_COMMANDS, NewTokens, NodeCoordinate, NodeUpdate, Outcome, PIECE_MAX, Piece,
-    Prune, QueryBody, QueryCommand, RESTORE_MAX, ROOTS_MAX, Refusal, Registration, RestoreCommand, RowVerb,
-    SECRET_COMMANDS, TxnFault, TxnOp, TxnOutcome, TxnRow, Write, entry_beginning, known_entry,
+    Command, CommercialSettings, ConnectCommand, DECISION_COMMANDS, DecisionCommand, DecisionVerb, GlobalKey,
+    GlobalRow, Hidden, KvCondition, KvVerb, MeshWrite, Missing, NEWEST_COMMANDS, NewTokens, NodeCoordinate, NodeUpdate,
+    Outcome, PIECE_MAX, Piece, PrimaryRow, Prune, QueryBody, QueryCommand, REPLICATION_COMMANDS, RESTORE_MAX,
+    ROOTS_MAX, Refusal, Registration, Replicate, RestoreCommand, RowVerb, SECRET_COMMANDS, TxnFault, TxnOp, TxnOutcome,
+    TxnRow, Write, entry_beginning, known_entry,
 };
 pub use config_entry::CHAIN_KINDS;
 pub use excerpt::Excerpt;

@@ -8,6 +8,7 @@ use callboard_proto::text::Text;
 use callboard_proto::{Check, CheckId, Index, Instance, InstanceId, Node, NodeName, ServiceName};
 use imbl::{OrdMap, OrdSet};
 
+use crate::command::PrimaryRow;
 use crate::table::{
     AclTables, AutopilotRow, ConfigTable, ConnectTable, CoordinateTable, DecisionRow, KvKey, MeshTable, QueryTable,
     RecentKeys, ServiceRow, SlotTable, Spool, Staged, TableIndexes, Tombstones,
@@ -47,6 +48,7 @@ pub struct Registry {
     pub(crate) autopilot: Option<AutopilotRow>,
     pub(crate) coordinates: CoordinateTable,
     pub(crate) mesh: MeshTable,
+    pub(crate) primary: Option<PrimaryRow>,
     pub(crate) staged: Option<Staged>,
     /// Where this process keeps staged pieces; without one, in memory. Not part of the state.
     pub(crate) spool: Option<Arc<dyn Spool>>,

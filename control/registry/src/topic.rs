@@ -40,6 +40,8 @@ pub enum Topic {
     Coordinates,
     /// Any decision of an operator, and whether its subject is registered.
     Decisions,
+    /// Which datacenter is the primary, and how far its entries have arrived.
+    Primary,
     /// Every key with a prefix. Readers wait on it; writes report [`Topic::Key`].
     KeyPrefix(Text),
 }

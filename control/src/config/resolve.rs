@@ -67,13 +67,8 @@ pub(super) fn resolve(flags: &AgentFlags, sources: Sources, host: &Host) -> Resu
     if datacenter.is_empty() || !plain(&datacenter) {
         return Err(invalid("datacenter", format!("{datacenter:?} must consist of letters, digits, - and _")));
     }
-    if file
-        .primary_datacenter
-        .as_ref()
-        .is_some_and(|primary| !primary.is_empty() && primary.to_lowercase() != datacenter)
-    {
-        let reason = "must be equal to datacenter; only one datacenter is supported";
-        return Err(invalid("primary_datacenter", reason));
+    if let Some(primary) = file.primary_datacenter.as_ref().filter(|primary| !plain(primary)) {
+        return Err(invalid("primary_datacenter", format!("{primary:?} must consist of letters, digits, - and _")));
     }
     let scripts = file.enable_script_checks.unwrap_or(false);
     let scripts_local = scripts || file.enable_local_script_checks.unwrap_or(false);

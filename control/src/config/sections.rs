@@ -52,7 +52,7 @@ keys! {
         pub(super) agent_master: Option<String>,
         /// For requests without a token.
         pub(super) default: Option<String>,
-        /// Not used, because there is one datacenter.
+        /// The token with which a server replicates the primary datacenter. It needs `acl = "write"`.
         pub(super) replication: Option<String>,
         /// For services and checks in configuration files.
         pub(super) config_file_service_registration: Option<String>,

@@ -76,7 +76,7 @@ fn the_invalid_setting_is_named() {
     check("client_addr = \"{{ GetPrivateIP\"", "without closing braces");
     check("addresses { dns = \"unix:///x\" }", "addresses.dns: DNS cannot use a Unix socket");
     check("datacenter = \"a b\"", "datacenter: \"a b\" must consist");
-    check("primary_datacenter = \"other\"", "primary_datacenter: must be equal to");
+    check("primary_datacenter = \"a b\"", "must consist of letters");
     check("log_level = \"loud\"", "log_level: \"loud\" is invalid");
     check("ports = { http = 70000 }", "ports.http: 70000 is not -1 (off) or 0 to 65535");
     check("ports = { server = -1 }", "ports.server: cannot be disabled");

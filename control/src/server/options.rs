@@ -148,11 +148,17 @@ pub(super) fn tls_settings(interface: &TlsInterface) -> TlsSettings {
     }
 }
 
+/// The configured primary datacenter.
+pub(super) fn primary(config: &Config) -> &str {
+    config.cluster.wan.primary.as_deref().unwrap_or(&config.datacenter)
+}
+
 pub(super) fn authority_options(config: &Config, identity: &Identity) -> AuthorityOptions {
     // Without a policy of its own, a call that matches no intention is decided like a request that matches no ACL rule.
     let ruled = if config.acl.enabled { config.acl.fallback } else { Fallback::Allow };
     let fallback = config.connect.default_intention_policy.unwrap_or(ruled);
     AuthorityOptions {
+        primary: primary(config).into(),
         datacenter: identity.datacenter.clone(),
         enabled: config.connect.enabled,
         default_action: match fallback {

@@ -9,6 +9,7 @@ use std::time::Duration;
 use callboard_cluster::Cluster;
 use callboard_cluster::acl::{self, Acl};
 use callboard_cluster::identity::Identity;
+use callboard_node::replication::Replication;
 use callboard_proto::Index;
 use callboard_proto::config_entry::ConfigEntry;
 use callboard_registry::{Command, NodeUpdate, Registration, Topic};
@@ -23,6 +24,7 @@ const RETRY: Duration = Duration::from_secs(2);
 /// Keeps the node's own row in the catalog equal to [`Identity`]. A leader also writes its own health check; the health
 /// of other nodes is written by the leader's reconciliation.
 pub(super) async fn keep_registered(
+    replication: Replication,
     cluster: Cluster,
     identity: Arc<Identity>,
     acl: Arc<Acl>,
@@ -40,9 +42,12 @@ pub(super) async fn keep_registered(
         if stopped || cluster.is_leaving() {
             return;
         }
+        // A secondary gets its tokens and config entries from the primary.
+        let is_primary = !replication.is_secondary();
         if leads && !led && acl.is_enabled() {
             // Written before the node's own row: a client that sees the node can rely on the tokens.
-            let (settings, management) = (acl.settings(), acl.settings().initial_management.as_ref());
+            let (settings, management) =
+                (acl.settings(), acl.settings().initial_management.as_ref().filter(|_| is_primary));
             let seed = acl::seed::command(management, acl::now());
             let seed = settings.with_secret(&cluster, seed, management).await;
             if let Err(error) = cluster.propose(Command::Acl(seed)).await {
@@ -53,7 +58,7 @@ pub(super) async fn keep_registered(
             }
         }
         if leads && !led {
-            write_config_entries(&cluster, &first).await;
+            write_config_entries(&cluster, if is_primary { &first } else { &[] }).await;
             if let Err(error) = cluster.deregister_former_names().await {
                 error!(error = &error as &dyn std::error::Error, "could not deregister the former name of this node");
             }

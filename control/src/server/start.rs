@@ -23,6 +23,7 @@ use callboard_node::event::Events;
 use callboard_node::exec::Exec;
 use callboard_node::local_state::{self, Folder, LocalState};
 use callboard_node::presence_loss;
+use callboard_node::replication::Replication;
 use callboard_node::session::{SessionSettings, Sessions};
 use callboard_node::telemetry::Telemetry;
 use callboard_node::{change_log, connect, dns, event, exec, session, telemetry};
@@ -163,12 +164,14 @@ impl Server {
             stop.clone(),
         );
         let finder = dns::Finder { cluster: cluster.clone(), acl: acl.clone(), copies: copies.clone() };
+        let replication = Replication::new(cluster.clone(), links.clone(), acl.clone(), authority.clone());
         let leave = CancellationToken::new();
         let changes = ChangeLog::default();
         let api = Api::new(Parts {
             cluster: cluster.clone(),
             links: links.clone(),
             copies: copies.clone(),
+            replication: replication.clone(),
             local: local.clone(),
             checks: checks.clone(),
             sessions: sessions.clone(),
@@ -215,12 +218,16 @@ impl Server {
             tasks.spawn(copies.clone().run());
             tasks.spawn(links.clone().serve(
                 Box::new(port),
-                vec![api.clone(), Arc::new(origin), Arc::new(finder.clone())],
+                vec![api.clone(), Arc::new(origin), Arc::new(replication.clone()), Arc::new(finder.clone())],
                 stop.clone(),
             ));
             tasks.spawn(links.clone().run(stop.clone()));
         }
+        if !cluster.is_agent() {
+            tasks.spawn(replication.clone().run(stop.clone()));
+        }
         tasks.spawn(keep_registered(
+            replication,
             cluster.clone(),
             identity,
             acl.clone(),

@@ -11,7 +11,7 @@ use tokio::net::TcpListener;
 use tracing::{info, warn};
 
 use super::listen::listen;
-use super::options::tls_settings;
+use super::options::{primary, tls_settings};
 use crate::config::Config;
 
 /// The file of the known datacenters. A server writes it at its first start with links.
@@ -55,8 +55,10 @@ pub(super) fn open(config: &Config) -> Result<TcpListener, String> {
             };
             info!(port = "between datacenters", needs, "what callers need on a port");
         }
-        Err(reason) if config.cluster.wan.retry_join.is_empty() => info!(reason, "no links to other datacenters"),
-        Err(reason) => warn!(reason, "retry_join_wan has no effect"),
+        Err(reason) if config.cluster.wan.retry_join.is_empty() && config.cluster.wan.primary.is_none() => {
+            info!(reason, "no links to other datacenters")
+        }
+        Err(reason) => warn!(reason, "no links, although retry_join_wan or primary_datacenter needs them"),
     }
     opened
 }
@@ -69,6 +71,7 @@ pub(super) fn link_options(config: &Config, port: &Result<TcpListener, String>, 
         domain: config.domain.trim_end_matches('.').to_owned(),
         advertise: config.net.advertise_wan,
         access_control: config.acl.enabled,
+        primary: primary(config).to_owned(),
         file: file(config),
         retry_join: config.cluster.wan.retry_join.clone(),
         retry_interval: config.cluster.wan.retry_interval,

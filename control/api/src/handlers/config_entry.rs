@@ -31,6 +31,7 @@ pub(crate) const ROUTES: &[Route] = &[
     Route {
         path: "/v1/config",
         operations: &[route::put("Create or update a config entry", |call| Box::pin(put(call)))
+            .at_primary()
             .with(&[CAS])
             .accepts(schema_of::<ConfigEntry>())
             .returns(schema_of::<bool>())],
@@ -43,6 +44,7 @@ pub(crate) const ROUTES: &[Route] = &[
                 .with(&[READ, FILTER])
                 .returns(one_of::<Vec<ConfigShown>, ConfigShown>()),
             route::delete("Delete a config entry", |call| Box::pin(delete(call)))
+                .at_primary()
                 .of("kind")
                 .with(&[CAS])
                 .returns(one_of::<BTreeMap<String, bool>, bool>()),

@@ -161,7 +161,7 @@ async fn node(call: &Call<'_>) -> Result<Response, Failure> {
 async fn update(call: &mut Call<'_>) -> Result<Response, Failure> {
     let body = call.body(BODY_MAX).await?;
     let CoordinateUpdate { node, segment, coord: coordinate, datacenter } = call.decode(&body)?;
-    call.stay_in(&datacenter, &body)?;
+    call.stay_in(&datacenter)?;
     let node = node_name(node.as_str())?;
     let segment = valid::text("Segment", &segment, SEGMENT_MAX)?;
     call.permit(Resource::Node, node.as_str(), Level::Write)?;

@@ -234,7 +234,7 @@ async fn execute(call: &Call<'_>, options: &ReadOptions, query: &str) -> Result<
     if found.is_empty() && has_failover(&wanted) {
         if call.api.cluster.is_agent() {
             // Only servers have copies.
-            return Err(Failure::Elsewhere { datacenter: ALL.to_owned(), body: bytes::Bytes::new() });
+            return Err(Failure::Elsewhere(ALL.to_owned()));
         }
         let captured = Some(&query.token.0).filter(|token| !token.is_empty()).map(|token| Secret::new(token));
         failover =

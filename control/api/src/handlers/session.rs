@@ -91,7 +91,7 @@ async fn create(call: &mut Call<'_>) -> Result<Response, Failure> {
         true => SessionRequest::default(),
         false => call.decode(&body)?,
     };
-    call.stay_in(&request.datacenter, &body)?;
+    call.stay_in(&request.datacenter)?;
     let id = uuid::Uuid::new_v4().to_string();
     let session = request.validate(&id, call.asked_node(), call.api.sessions.ttl_min());
     let session = session.map_err(|error| Failure::Refused(error.0))?;

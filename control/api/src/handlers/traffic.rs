@@ -84,6 +84,6 @@ async fn write(call: &mut Call<'_>) -> Result<Response, Failure> {
 
 async fn ask_leader(call: &mut Call<'_>, method: Method) -> Result<Response, Failure> {
     let target = format!("{}?{}", call.route, call.query);
-    let answer = tokio::time::timeout(LEADER_WAIT, relay(call, method, &target, None)).await;
+    let answer = tokio::time::timeout(LEADER_WAIT, relay(call, method, &target)).await;
     answer.unwrap_or(Err(Failure::Cluster(callboard_cluster::Error::NoLeader)))
 }

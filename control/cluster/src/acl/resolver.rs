@@ -198,6 +198,12 @@ impl Acl {
         self.tokens.effective(TokenUse::Agent)
     }
 
+    /// The token with which this server reads the entries of the primary datacenter.
+    #[must_use]
+    pub fn replication_token(&self) -> Secret {
+        self.tokens.effective(TokenUse::Replication)
+    }
+
     /// The token of DNS queries.
     #[must_use]
     pub fn dns_token(&self) -> Secret {

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::directory::{Directory, Record, is_name};
+use super::primary::Claim;
 
 /// The route of greetings.
 pub(super) const PATH: &str = "/link/greeting";
@@ -18,12 +19,14 @@ pub(super) struct Greeting {
     pub(super) own: Record,
     pub(super) has_leader: bool,
     pub(super) access_control: bool,
+    pub(super) primary: Claim,
     pub(super) others: Directory,
 }
 
 impl Greeting {
-    /// Checks that the sender of another greeting may be linked with the sender of this one.
-    pub(super) fn admits(&self, other: &Greeting) -> Result<(), String> {
+    /// Checks that the sender of another greeting may be linked with the sender of this one. Datacenters of one federation
+    /// may differ about the primary, after a promotion.
+    pub(super) fn admits(&self, other: &Greeting, is_federated: bool) -> Result<(), String> {
         let (ours, theirs) = (&self.datacenter, &other.datacenter);
         if !is_name(theirs) {
             return Err(format!("{theirs:?} cannot be the name of a linked datacenter"));
@@ -34,6 +37,13 @@ impl Greeting {
         if self.access_control != other.access_control {
             let (on, off) = if self.access_control { (ours, theirs) } else { (theirs, ours) };
             return Err(format!("access control is on in {on} and off in {off}"));
+        }
+        let primaries = (&self.primary.datacenter, &other.primary.datacenter);
+        if self.access_control && ours != theirs && !is_federated && primaries.0 != primaries.1 {
+            return Err(format!(
+                "with access control, a link needs one primary_datacenter; {ours} has {}, and {theirs} has {}",
+                primaries.0, primaries.1
+            ));
         }
         Ok(())
     }

@@ -6,6 +6,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use callboard_proto::text::Text;
+use callboard_registry::PrimaryRow;
 use http::{Request, Response};
 use hyper::body::Incoming;
 use parking_lot::Mutex;
@@ -17,6 +19,7 @@ use tracing::warn;
 use super::connection::{LinkBody, Sender};
 use super::directory::{Directory, Record, WanServer};
 use super::greeting::Greeting;
+use super::primary::Claim;
 use crate::gossip::MemberStatus;
 use crate::handle::Cluster;
 use crate::rpc::caller::Role;
@@ -42,6 +45,8 @@ pub struct LinkOptions {
     pub advertise: IpAddr,
     /// Whether access control is on.
     pub access_control: bool,
+    /// The primary datacenter, until the registry names one.
+    pub primary: String,
     /// The file with the known datacenters.
     pub file: Option<PathBuf>,
     /// Servers that are joined whenever their datacenter has no link.
@@ -117,6 +122,8 @@ pub(super) struct Shared {
     pub(super) changed: watch::Sender<()>,
     /// The addresses that the servers of this datacenter advertise, by their names.
     advertised: Mutex<BTreeMap<String, IpAddr>>,
+    /// The latest promotion that another server has told of.
+    promotion: Mutex<Option<PrimaryRow>>,
 }
 
 impl Links {
@@ -130,13 +137,34 @@ impl Links {
         });
         let advertised = Mutex::new([(cluster.local_member().name.clone(), options.advertise)].into());
         let (directory, changed) = (watch::Sender::new(directory.unwrap_or_default()), watch::Sender::default());
-        Self(Arc::new(Shared { cluster, options, directory, links: Mutex::default(), changed, advertised }))
+        Self(Arc::new(Shared {
+            cluster,
+            options,
+            directory,
+            links: Mutex::default(),
+            changed,
+            advertised,
+            promotion: Mutex::default(),
+        }))
     }
 
     /// The name of this datacenter.
     #[must_use]
     pub fn own(&self) -> &str {
         &self.0.cluster.local_member().datacenter
+    }
+
+    /// The name of the primary datacenter.
+    #[must_use]
+    pub fn primary(&self) -> Text {
+        self.primary_row().map_or_else(|| self.0.options.primary.as_str().into(), |row| row.datacenter)
+    }
+
+    /// The registry's row of the primary, or that of a later promotion which it does not have yet.
+    #[must_use]
+    pub fn primary_row(&self) -> Option<PrimaryRow> {
+        let stored = self.0.cluster.registry().primary()?.clone();
+        Some(self.0.promotion.lock().clone().filter(|heard| heard.outranks(&stored)).unwrap_or(stored))
     }
 
     /// The servers of this datacenter.
@@ -177,7 +205,7 @@ impl Links {
         }))
     }
 
-    /// Signals that a datacenter was added or removed, or that a link went up or down.
+    /// Signals that a datacenter was added, removed or promoted, or that a link went up or down.
     #[must_use]
     pub fn subscribe(&self) -> watch::Receiver<()> {
         self.0.changed.subscribe()
@@ -224,6 +252,9 @@ impl Links {
             own: Record { cluster: cluster.id(), servers: self.own_servers(), version: 0 },
             has_leader: !cluster.leader_address().is_empty(),
             access_control: self.0.options.access_control,
+            primary: self
+                .primary_row()
+                .map_or_else(|| Claim::configured(&self.0.options.primary), |row| Claim::of(&row)),
             others: self.0.directory.borrow().clone(),
         }
     }
@@ -235,7 +266,12 @@ impl Links {
         if self.0.options.tls.is_some() && !is_server() {
             return Err(format!("{:?} has no certificate for {name:?}", theirs.node));
         }
-        self.greeting().admits(theirs)?;
+        let rows = self.primary_row().and_then(|own| Some((theirs.primary.verified(&own)?, own)));
+        self.greeting().admits(theirs, rows.is_some())?;
+        if let Some((heard, _)) = rows.filter(|(heard, own)| heard.outranks(own)) {
+            *self.0.promotion.lock() = Some(heard);
+            self.0.changed.send_replace(());
+        }
         let is_sibling = theirs.datacenter == self.own();
         if is_sibling {
             if self.0.cluster.members().get(&theirs.node).is_none() {

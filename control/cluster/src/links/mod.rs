@@ -9,9 +9,11 @@ mod directory;
 mod greeting;
 mod handle;
 mod keep;
+mod primary;
 mod serve;
 
 pub use connection::{LinkBody, whole_body};
 pub use directory::WanServer;
 pub use handle::{LinkError, LinkOptions, LinkStatus, Links};
+pub use primary::membership_proof;
 pub use serve::LinkHandler;

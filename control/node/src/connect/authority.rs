@@ -34,6 +34,8 @@ pub struct Authority {
 pub struct AuthorityOptions {
     /// The datacenter, as it appears in SPIFFE ids.
     pub datacenter: Text,
+    /// The configured primary datacenter, which alone creates and removes roots.
+    pub primary: Text,
     /// Whether the service mesh is enabled.
     pub enabled: bool,
     /// The decision for a call that matches no intention.
@@ -73,6 +75,9 @@ impl Authority {
         let registry = shared.cluster.registry();
         if registry.ca_active().is_some() {
             return Ok(registry);
+        }
+        if !self.is_primary(&registry) {
+            return Err(Error::NotReplicated);
         }
         let mut first = shared.options.first.clone();
         let trust_domain = match first.remove(settings::TRUST_DOMAIN) {
@@ -156,10 +161,16 @@ impl Authority {
         Err(Error::Busy)
     }
 
+    fn is_primary(&self, registry: &Registry) -> bool {
+        let options = &self.shared.options;
+        *registry.primary().map_or(&options.primary, |row| &row.datacenter) == options.datacenter
+    }
+
     async fn prune(&self) {
         let now = now().unix_timestamp();
         let over = |root: &Arc<CaRoot>| !root.active && root.kept_until <= now;
-        if !self.shared.cluster.is_leader() || !self.shared.cluster.registry().ca_roots().any(over) {
+        let registry = self.shared.cluster.registry();
+        if !self.shared.cluster.is_leader() || !self.is_primary(&registry) || !registry.ca_roots().any(over) {
             return;
         }
         if let Err(error) = self.shared.cluster.propose(Command::Connect(ConnectCommand::Prune { now })).await {

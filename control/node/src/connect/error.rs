@@ -9,6 +9,9 @@ pub enum Error {
     /// The service mesh is disabled.
     #[error("Connect must be enabled in order to use this endpoint")]
     Disabled,
+    /// This datacenter is a secondary without roots.
+    #[error("the roots of the mesh have not arrived from the primary datacenter yet")]
+    NotReplicated,
     /// The CA configuration is invalid. Nothing was changed.
     #[error(transparent)]
     Settings(#[from] SettingsError),

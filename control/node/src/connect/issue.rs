@@ -50,6 +50,9 @@ impl Authority {
         let Outcome::Serial { number, index } = outcome else { return Err(Error::Busy) };
         let ttl = CaOptions::from_body(&registry.ca_settings().body).leaf_ttl;
         let (domain, datacenter, now) = (registry.trust_domain(), &self.shared.options.datacenter, now());
+        // Datacenters that sign with one root count in ranges of their own.
+        let range = registry.primary().map_or(0, |_| twox_hash::XxHash3_64::oneshot(datacenter.as_bytes()) >> 40 << 39);
+        let number = number + range;
         let signed = sign::service(root, domain, datacenter, service, number, ttl, now)?;
         let lifetime = Duration::from_secs(signed.not_after.saturating_sub(now.unix_timestamp()).max(0).unsigned_abs());
         let leaf = Arc::new(Leaf {

@@ -161,6 +161,7 @@ async fn an_authority() -> Authority {
     Authority::new(
         cluster,
         AuthorityOptions {
+            primary: "dc1".into(),
             datacenter: "dc1".into(),
             enabled: true,
             default_action: Action::Allow,

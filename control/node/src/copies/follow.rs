@@ -5,7 +5,7 @@ use std::convert::Infallible;
 use std::time::{Duration, SystemTime};
 
 use bytes::BytesMut;
-use callboard_cluster::links::{Links, whole_body};
+use callboard_cluster::links::{Links, membership_proof, whole_body};
 use callboard_proto::api::query::escape;
 use http::Request;
 use http_body_util::BodyExt as _;
@@ -13,7 +13,7 @@ use tokio::time::timeout;
 use tracing::debug;
 
 use super::copy::{Content, ServiceCopy};
-use super::update::{HEARTBEAT, PATH, Update};
+use super::update::{HEARTBEAT, PATH, PROOF, Update};
 
 /// The pause before a stream is opened again, unless a link changes.
 const RETRY: Duration = Duration::from_secs(2);
@@ -37,7 +37,9 @@ pub(super) async fn follow(copy: &ServiceCopy, links: &Links) {
 
 async fn stream(copy: &ServiceCopy, links: &Links) -> Result<Infallible, Box<dyn std::error::Error + Send + Sync>> {
     let (patience, stalled) = (3 * HEARTBEAT, |_| "the stream has stalled");
-    let request = Request::get(format!("{PATH}{}", escape(copy.service.as_str()))).body(whole_body(""))?;
+    let proof = links.primary_row().map(|row| membership_proof(&row, links.own())).unwrap_or_default();
+    let request =
+        Request::get(format!("{PATH}{}", escape(copy.service.as_str()))).header(PROOF, &*proof).body(whole_body(""))?;
     let (head, mut body) =
         timeout(patience, links.send(&copy.datacenter, request)).await.map_err(stalled)??.into_parts();
     let (mut buffer, mut is_first) = (BytesMut::new(), true);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use callboard_cluster::acl::Acl;
-use callboard_cluster::links::{LinkHandler, whole_body};
+use callboard_cluster::links::{LinkHandler, membership_proof, whole_body};
 use callboard_cluster::{AgentResponse, Cluster};
 use callboard_proto::api::query::Consistency;
 use callboard_proto::{Index, ServiceName};
@@ -16,7 +16,7 @@ use http_body_util::{BodyExt as _, StreamBody};
 use hyper::body::{Frame, Incoming};
 use tokio::time::Instant;
 
-use super::update::{HEARTBEAT, Head, PATH, Update};
+use super::update::{HEARTBEAT, Head, PATH, PROOF, Update};
 use crate::telemetry::{GaugeGuard, Telemetry};
 
 /// How long changes are collected for one update.
@@ -38,9 +38,9 @@ impl LinkHandler for Origin {
         PATH
     }
 
-    fn answer_link(&self, _: String, request: Request<Incoming>) -> AgentResponse<'_> {
+    fn answer_link(&self, datacenter: String, request: Request<Incoming>) -> AgentResponse<'_> {
         Box::pin(async move {
-            match self.open(&request.uri().path()[PATH.len()..]).await {
+            match self.open(&datacenter, &request).await {
                 Ok(feed) => {
                     let frames = futures_util::stream::unfold(feed, |mut feed| async move {
                         Some((Ok(Frame::data(feed.next().await?.encode())), feed))
@@ -58,7 +58,13 @@ impl LinkHandler for Origin {
 }
 
 impl Origin {
-    async fn open(&self, name: &str) -> Result<Feed, String> {
+    async fn open(&self, datacenter: &str, request: &Request<Incoming>) -> Result<Feed, String> {
+        let proof = self.cluster.registry().primary().map(|row| membership_proof(row, datacenter));
+        let is_member = proof.zip(request.headers().get(PROOF)).is_some_and(|(proof, given)| *given == *proof);
+        if self.acl.is_enabled() && !is_member {
+            return Err("with access control, copies need that both datacenters replicate one primary".to_owned());
+        }
+        let name = &request.uri().path()[PATH.len()..];
         let name = percent_encoding::percent_decode_str(name).decode_utf8_lossy();
         let service = ServiceName::parse(&name).map_err(|error| error.to_string())?.folded();
         // A server that lags, or has lost its data, must not set a copy back.

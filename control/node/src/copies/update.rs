@@ -10,6 +10,8 @@ use serde::{Deserialize, Serialize};
 
 /// The start of the path of a stream; the name of the service follows.
 pub(super) const PATH: &str = "/link/copy/";
+/// The header by which a datacenter shows that it has the same tokens and policies as the origin.
+pub(super) const PROOF: &str = "x-callboard-federation";
 /// The longest time without an update.
 pub const HEARTBEAT: Duration = Duration::from_secs(5);
 /// The largest update, in bytes.

@@ -49,7 +49,7 @@ impl Registry {
         }
     }
 
-    fn acl_touch(&mut self, topic: AclTopic, change: &mut Change<'_>) -> Index {
+    pub(crate) fn acl_touch(&mut self, topic: AclTopic, change: &mut Change<'_>) -> Index {
         let at = change.touch(Topic::Acl(topic));
         *self.acl.changed.of(topic) = at;
         at
@@ -150,7 +150,7 @@ impl Registry {
         Ok(())
     }
 
-    fn acl_delete_tokens(&mut self, accessors: &[Text], change: &mut Change<'_>) -> Done {
+    pub(crate) fn acl_delete_tokens(&mut self, accessors: &[Text], change: &mut Change<'_>) -> Done {
         if accessors.iter().any(|accessor| &**accessor == ANONYMOUS) {
             return Err(AclRefusal::Anonymous);
         }
@@ -187,7 +187,7 @@ impl Registry {
     }
 
     /// Writes a policy that differs from the present one.
-    fn acl_store_policy(&mut self, policy: PolicyRow, change: &mut Change<'_>) {
+    pub(crate) fn acl_store_policy(&mut self, policy: PolicyRow, change: &mut Change<'_>) {
         let modified = self.acl_touch(AclTopic::Policies, change);
         let known = self.acl.policies.get(&policy.id).cloned();
         if known.as_ref().is_some_and(|known| known.name != policy.name) {
@@ -209,7 +209,7 @@ impl Registry {
         }
     }
 
-    fn acl_delete_policy(&mut self, id: &Text, change: &mut Change<'_>) -> Done {
+    pub(crate) fn acl_delete_policy(&mut self, id: &Text, change: &mut Change<'_>) -> Done {
         let Some(known) = self.acl.policies.get(id) else { return Ok(()) };
         if is_builtin(id) {
             return Err(AclRefusal::Builtin { what: "Delete operation on".into(), name: known.name.clone() });
@@ -264,7 +264,7 @@ impl Registry {
         Ok(())
     }
 
-    fn acl_delete_role(&mut self, id: &Text, change: &mut Change<'_>) -> Done {
+    pub(crate) fn acl_delete_role(&mut self, id: &Text, change: &mut Change<'_>) -> Done {
         if self.acl.roles.remove(id).is_some() {
             self.acl_touch(AclTopic::Roles, change);
             self.acl_unlink(|token| token.roles.retain(|linked| linked != id), change);

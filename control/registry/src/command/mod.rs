@@ -8,6 +8,7 @@ mod autopilot;
 mod connect;
 mod coordinate;
 mod decision;
+mod global;
 mod kv;
 mod mesh;
 mod outcome;
@@ -24,13 +25,15 @@ pub use autopilot::{AutopilotCommand, AutopilotSettings, CommercialSettings};
 pub use connect::{CaRoot, CaSettings, ConnectCommand, Hidden, ROOTS_MAX};
 pub use coordinate::{COORDINATES_MAX, NodeCoordinate};
 pub use decision::{DecisionCommand, DecisionVerb};
+pub use global::{GlobalKey, GlobalRow, PrimaryRow, Replicate};
 pub use kv::KvCondition;
 pub use mesh::MeshWrite;
 pub use outcome::{Outcome, Refusal};
 pub use query::{QueryBody, QueryCommand};
 pub use registration::{Missing, NodeUpdate, Prune, Registration};
 pub use release::{
-    ADDRESS_COMMANDS, DECISION_COMMANDS, NEWEST_COMMANDS, SECRET_COMMANDS, entry_beginning, known_entry,
+    ADDRESS_COMMANDS, DECISION_COMMANDS, NEWEST_COMMANDS, REPLICATION_COMMANDS, SECRET_COMMANDS, entry_beginning,
+    known_entry,
 };
 pub(crate) use restore::RESTORE_RELEASED_MAX;
 pub use restore::{PIECE_MAX, Piece, RESTORE_MAX, RestoreCommand};

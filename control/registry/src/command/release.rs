@@ -14,11 +14,13 @@ pub const SECRET_COMMANDS: u32 = 1;
 pub const DECISION_COMMANDS: u32 = 2;
 /// The number of [`Command::KeepAddresses`], and of a restore of more than 1 GiB.
 pub const ADDRESS_COMMANDS: u32 = 3;
+/// The number of [`Command::Replicate`].
+pub const REPLICATION_COMMANDS: u32 = 4;
 /// The number of the newest commands that this release reads.
-pub const NEWEST_COMMANDS: u32 = ADDRESS_COMMANDS;
+pub const NEWEST_COMMANDS: u32 = REPLICATION_COMMANDS;
 /// The releases that added the commands, in the order of their numbers. Each number needs a name of its own: a member skips
-/// an entry that it cannot read if it knows the name. Release 0.3.1 reads all three; stored logs fix the first two names.
-const RELEASES: [&[u8]; NEWEST_COMMANDS as usize] = [b"\x050.4.0", b"\x050.5.0", b"\x050.3.1"];
+/// an entry that it cannot read if it knows the name. Release 0.3.1 reads all four; stored logs fix the first two names.
+const RELEASES: [&[u8]; NEWEST_COMMANDS as usize] = [b"\x050.4.0", b"\x050.5.0", b"\x050.3.1", b"\x090.3.1+wan"];
 
 /// The first bytes of an entry: its format, after the mark and the release's name if not every release can read it.
 #[must_use]
@@ -42,6 +44,7 @@ fn number(command: &Command) -> Option<u32> {
         Command::Acl(AclCommand::WithSecrets { .. }) => Some(SECRET_COMMANDS),
         Command::Decide(_) => Some(DECISION_COMMANDS),
         Command::KeepAddresses(_) => Some(ADDRESS_COMMANDS),
+        Command::Replicate(_) => Some(REPLICATION_COMMANDS),
         Command::Restore(RestoreCommand::Begin { size, .. }) => {
             (*size > RESTORE_RELEASED_MAX).then_some(ADDRESS_COMMANDS)
         }

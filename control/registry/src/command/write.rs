@@ -126,6 +126,8 @@ pub enum Command {
     Decide(DecisionCommand),
     /// Applies a write so that every service with mesh instances both before and after it keeps its virtual address.
     KeepAddresses(MeshWrite),
+    /// Takes over entries of the primary datacenter.
+    Replicate(Box<super::global::Replicate>),
 }
 
 impl Command {

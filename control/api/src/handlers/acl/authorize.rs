@@ -49,11 +49,21 @@ const REPLICATION: &[Member] = &[
 
 fn replication(call: &Call<'_>) -> Result<Response, Failure> {
     call.acl_enabled()?;
-    let never = "0001-01-01T00:00:00Z";
+    let (is_on, state) = (call.api.replication.is_secondary(), call.api.replication.status());
+    let (source, kind) = if is_on { (call.api.links.primary(), "tokens") } else { Default::default() };
+    let index = call.api.links.primary_row().filter(|_| is_on).unwrap_or_default().replicated;
+    let (failed, reason) = state.failure.unzip();
+    let [success, failed] = [state.last_success, failed].map(|time| {
+        let since = time.and_then(|time| time.duration_since(std::time::UNIX_EPOCH).ok());
+        since.map_or_else(
+            || "0001-01-01T00:00:00Z".into(),
+            |since| crate::timestamp::rfc3339(since.as_secs().cast_signed()),
+        )
+    });
     let status = json!({
-        "Enabled": false, "Running": false, "SourceDatacenter": "", "ReplicationType": "", "ReplicatedIndex": 0,
-        "ReplicatedRoleIndex": 0, "ReplicatedTokenIndex": 0, "LastSuccess": never, "LastError": never,
-        "LastErrorMessage": "",
+        "Enabled": is_on, "Running": is_on, "SourceDatacenter": source, "ReplicationType": kind, "ReplicatedIndex": index,
+        "ReplicatedRoleIndex": index, "ReplicatedTokenIndex": index, "LastSuccess": success, "LastError": failed,
+        "LastErrorMessage": reason.unwrap_or_default(),
     });
     Ok(json(&status, call.pretty()))
 }

@@ -37,6 +37,12 @@ pub(crate) const ROUTES: &[Route] = &[
 async fn bootstrap(call: &mut Call<'_>) -> Result<Response, Failure> {
     call.acl_enabled()?;
     let body = call.body(BODY_MAX).await?;
+    if call.api.replication.is_secondary() {
+        return Err(Failure::Refused(format!(
+            "ACL support disabled: bootstrap the primary datacenter, {}",
+            call.api.links.primary()
+        )));
+    }
     let request: BootstrapRequest = match body.is_empty() {
         true => BootstrapRequest::default(),
         false => from_slice(&body, Unknown::Refuse)?,

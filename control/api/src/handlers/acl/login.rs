@@ -40,6 +40,8 @@ async fn log_in(call: &mut Call<'_>) -> Result<Response, Failure> {
             login::LoginError::Unsupported(_) | login::LoginError::Settings(_) => Failure::Refused(error.to_string()),
         },
     )?;
+    let global = |_| Failure::Refused("TokenLocality global needs an auth method of the primary datacenter".to_owned());
+    call.stay_for(Some(&token)).map_err(global)?;
     let accessor = token.accessor.clone();
     let command = AclCommand::TokenPut { token: Box::new(token), write: Write::Create };
     let command = call.api.acl.settings().with_secret(&call.api.cluster, command, Some(&secret)).await;
@@ -52,6 +54,7 @@ async fn log_in(call: &mut Call<'_>) -> Result<Response, Failure> {
 async fn log_out(call: &Call<'_>) -> Result<Response, Failure> {
     call.acl_enabled()?;
     let access = call.access()?;
+    call.stay_for(access.token().map(AsRef::as_ref))?;
     let accessor = match access.token() {
         Some(token) if call.token.is_some() && !token.auth_method.is_empty() => token.accessor.clone(),
         _ => return Err(Failure::Forbidden("Permission denied: this token was not created by a login".to_owned())),

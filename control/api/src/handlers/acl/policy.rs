@@ -35,6 +35,7 @@ pub(crate) const ROUTES: &[Route] = &[
     Route {
         path: "/v1/acl/policy",
         operations: &[put("Create a policy", |call| Box::pin(create(call)))
+            .at_primary()
             .accepts(schema_of::<PolicyRequest>())
             .returns(schema_of::<Policy>())],
     },
@@ -52,10 +53,12 @@ pub(crate) const ROUTES: &[Route] = &[
                 .with(&[READ])
                 .returns(schema_of::<Policy>()),
             put("Update a policy", |call| Box::pin(change(call)))
+                .at_primary()
                 .of("id")
                 .accepts(schema_of::<PolicyRequest>())
                 .returns(schema_of::<Policy>()),
             delete("Delete a policy and all links to it", |call| Box::pin(remove(call)))
+                .at_primary()
                 .of("id")
                 .returns(schema_of::<bool>()),
         ],

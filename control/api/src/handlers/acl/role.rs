@@ -35,6 +35,7 @@ pub(crate) const ROUTES: &[Route] = &[
     Route {
         path: "/v1/acl/role",
         operations: &[put("Create a role", |call| Box::pin(create(call)))
+            .at_primary()
             .accepts(schema_of::<RoleRequest>())
             .returns(schema_of::<Role>())],
     },
@@ -49,10 +50,12 @@ pub(crate) const ROUTES: &[Route] = &[
         operations: &[
             get("Read a role by id", |call| Box::pin(by_id(call))).of("id").with(&[READ]).returns(schema_of::<Role>()),
             put("Update a role", |call| Box::pin(change(call)))
+                .at_primary()
                 .of("id")
                 .accepts(schema_of::<RoleRequest>())
                 .returns(schema_of::<Role>()),
             delete("Delete a role and all links to it", |call| Box::pin(remove(call)))
+                .at_primary()
                 .of("id")
                 .returns(schema_of::<bool>()),
         ],

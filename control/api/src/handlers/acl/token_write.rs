@@ -108,6 +108,7 @@ pub(crate) async fn create(call: &mut Call<'_>) -> Result<Response, Failure> {
 
 /// Creates a token, and responds with its secret.
 async fn put_new(call: &Call<'_>, token: TokenRow, secret: &Secret) -> Result<Response, Failure> {
+    call.stay_for(Some(&token))?;
     let token = seed::digested(token);
     let accessor = token.accessor.clone();
     let command = AclCommand::TokenPut { token: Box::new(token), write: Write::Create };
@@ -130,6 +131,7 @@ pub(crate) async fn change(call: &mut Call<'_>) -> Result<Response, Failure> {
         return Err(Failure::BadRequest(text.to_owned()));
     }
     let registry = call.api.cluster.registry();
+    call.stay_for(registry.acl_token(&accessor).map(AsRef::as_ref))?;
     let known = registry.acl_token(&accessor).ok_or(callboard_cluster::acl::UnknownToken)?;
     if !same_secret(&request.secret_id, &known.secret) {
         return Err(Failure::Refused("Changing a token's SecretID is not permitted".to_owned()));
@@ -199,6 +201,7 @@ pub(crate) async fn remove(call: &Call<'_>) -> Result<Response, Failure> {
         let text = "Deletion of the request's authorization token is not permitted";
         return Err(Failure::Refused(text.to_owned()));
     }
+    call.stay_for(registry.acl_token(&accessor).map(AsRef::as_ref))?;
     check_token_deletion(&registry, &accessor)?;
     let command = AclCommand::TokensDelete { accessors: vec![accessor] };
     call.api.cluster.propose(Command::Acl(command)).await?;

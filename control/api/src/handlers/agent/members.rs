@@ -176,7 +176,16 @@ async fn join(call: &Call<'_>) -> Result<Response, Failure> {
     call.permit(Resource::Agent, call.api.identity.node_name.as_str(), Level::Write)?;
     let address = call.argument("Missing address")?;
     if flag(call, "wan") {
-        return call.api.links.join(address).await.map(|_| reply::empty()).map_err(Failure::Refused);
+        call.api.links.join(address).await.map_err(Failure::Refused)?;
+        let has_primary = call.api.links.status(&call.api.links.primary()).is_some();
+        if has_primary && !call.api.cluster.leader_address().is_empty() {
+            call.api
+                .replication
+                .check()
+                .await
+                .map_err(|reason| Failure::Refused(format!("linked, but nothing is replicated: {reason}")))?;
+        }
+        return Ok(reply::empty());
     }
     call.api.cluster.gossip().join(address).await.map_err(|error| Failure::Refused(error.to_string()))?;
     Ok(reply::empty())

@@ -41,7 +41,7 @@ async fn register(call: &mut Call<'_>) -> Result<Response, Failure> {
     let body = call.body(BODY_MAX).await?;
     let request: RegisterRequest = call.decode(&body)?;
     note_nested(call, &request.service, request.checks.iter().chain(&request.check));
-    call.stay_in(&request.datacenter, &body)?;
+    call.stay_in(&request.datacenter)?;
     let mut registration = registration(request)?;
     // A node that does not exist is created all the same, which needs the permission to write it.
     let is_new = || call.api.cluster.registry().node(&registration.node.name).is_none();
@@ -219,7 +219,7 @@ async fn deregister(call: &mut Call<'_>) -> Result<Response, Failure> {
     let request: DeregisterRequest = call.decode(&body)?;
     // A misspelt ServiceID would remove the whole node.
     call.refuse_unknown_fields("Request decode failed")?;
-    call.stay_in(&request.datacenter, &body)?;
+    call.stay_in(&request.datacenter)?;
     if request.node.is_empty() {
         return Err(refused("Must provide node"));
     }

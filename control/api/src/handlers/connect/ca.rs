@@ -38,6 +38,7 @@ pub(crate) const ROUTES: &[Route] = &[
             route::get("Read the configuration of the CA", |call| Box::pin(configuration(call)))
                 .returns(schema_of::<CaConfigurationShown>()),
             route::put("Update the configuration of the CA", |call| Box::pin(configure(call)))
+                .at_primary()
                 .accepts(Body::Object(CA_SETTINGS))
                 .returns(Body::Empty),
         ],
@@ -68,9 +69,11 @@ impl From<Error> for Failure {
             Error::Cluster(error) => Failure::Cluster(error),
             Error::Settings(SettingsError::Decode(_) | SettingsError::Invalid(_))
             | Error::Sign(SignError::Own { .. }) => Failure::BadRequest(error.to_string()),
-            Error::Disabled | Error::Busy | Error::TooManyLeaves { .. } | Error::Sign(SignError::Library(_)) => {
-                Failure::Refused(error.to_string())
-            }
+            Error::Disabled
+            | Error::NotReplicated
+            | Error::Busy
+            | Error::TooManyLeaves { .. }
+            | Error::Sign(SignError::Library(_)) => Failure::Refused(error.to_string()),
         }
     }
 }

@@ -36,6 +36,7 @@ pub(crate) const ROUTES: &[Route] = &[
                 .with(&[READ, FILTER])
                 .returns(schema_of::<Vec<IntentionShown>>()),
             post("Create an intention with an id", |call| Box::pin(create(call)))
+                .at_primary()
                 .accepts(schema_of::<IntentionBody>())
                 .returns(schema_of::<IntentionId>()),
         ],
@@ -61,10 +62,12 @@ pub(crate) const ROUTES: &[Route] = &[
                 .with(&[READ, BOTH_ENDS])
                 .returns(schema_of::<IntentionShown>()),
             put("Create or update the intention for a source and a destination", |call| Box::pin(put_exact(call)))
+                .at_primary()
                 .with(&[BOTH_ENDS])
                 .accepts(schema_of::<IntentionBody>())
                 .returns(schema_of::<bool>()),
             delete("Delete the intention for a source and a destination", |call| Box::pin(delete_exact(call)))
+                .at_primary()
                 .with(&[BOTH_ENDS])
                 .returns(schema_of::<bool>()),
         ],
@@ -77,10 +80,12 @@ pub(crate) const ROUTES: &[Route] = &[
                 .with(&[READ])
                 .returns(schema_of::<IntentionShown>()),
             put("Update an intention by id", |call| Box::pin(put_by_id(call)))
+                .at_primary()
                 .of("id")
                 .accepts(schema_of::<IntentionBody>())
                 .returns(schema_of::<IntentionId>()),
             delete("Delete an intention by id", |call| Box::pin(delete_by_id(call)))
+                .at_primary()
                 .of("id")
                 .returns(schema_of::<bool>()),
         ],

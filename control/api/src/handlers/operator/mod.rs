@@ -1,6 +1,7 @@
-//! `/v1/operator/…`: Raft, gossip keys, autopilot and usage.
+//! `/v1/operator/…`: Raft, gossip keys, autopilot, datacenters and usage.
 
 pub(crate) mod autopilot;
+pub(crate) mod datacenters;
 pub(crate) mod keyring;
 pub(crate) mod raft;
 pub(crate) mod usage;

@@ -1,0 +1,96 @@
+//! Finds what two sets of global entries differ in, and the writes that make them equal. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use callboard_proto::Index;
+use callboard_proto::acl::rows::{ANONYMOUS, Sources, is_builtin};
+use callboard_registry::{GlobalKey, GlobalRow, PrimaryRow, Replicate};
+use serde::{Deserialize, Serialize};
+use twox_hash::XxHash3_64;
+
+/// How many tokens one write has.
+const TOKENS_PER_WRITE: usize = 500;
+
+pub(super) type Rows = BTreeMap<GlobalKey, GlobalRow>;
+/// The sum of the hashes of the entries in each of 256 buckets.
+pub(super) type Hashes = BTreeMap<u8, u64>;
+
+fn hash(value: &impl Serialize) -> u64 {
+    XxHash3_64::oneshot(&postcard::to_allocvec(value).expect("rows are plain data and always encode"))
+}
+
+fn bucket(key: &GlobalKey) -> u8 {
+    hash(key).to_le_bytes()[0]
+}
+
+pub(super) fn hashes(rows: &Rows) -> Hashes {
+    let mut sums = Hashes::new();
+    for (key, row) in rows {
+        let sum = sums.entry(bucket(key)).or_default();
+        *sum = sum.wrapping_add(hash(row));
+    }
+    sums
+}
+
+/// The buckets that differ, with all that the primary has in them.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Difference {
+    buckets: BTreeSet<u8>,
+    rows: Rows,
+}
+
+impl Difference {
+    pub(super) fn new(mut rows: Rows, theirs: &Hashes) -> Difference {
+        let ours = hashes(&rows);
+        let buckets: BTreeSet<u8> = (0..=u8::MAX).filter(|bucket| ours.get(bucket) != theirs.get(bucket)).collect();
+        rows.retain(|key, _| buckets.contains(&bucket(key)));
+        Difference { buckets, rows }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.buckets.is_empty()
+    }
+
+    fn outdated<'a>(&self, own: &'a Rows) -> impl Iterator<Item = (&'a GlobalKey, &'a GlobalRow)> {
+        own.iter().filter(|(key, row)| self.buckets.contains(&bucket(key)) && self.rows.get(key) != Some(row))
+    }
+
+    /// Names the entries that would be removed or replaced, except those that every cluster begins with.
+    pub(super) fn erased(&self, own: &Rows) -> Vec<String> {
+        let name = |entry: (&GlobalKey, &GlobalRow)| match entry {
+            (_, GlobalRow::Policy(policy)) => (!is_builtin(&policy.id)).then(|| format!("policy {}", policy.name)),
+            (_, GlobalRow::Role(role)) => Some(format!("role {}", role.name)),
+            (_, GlobalRow::Token(token, _)) => {
+                let is_initial =
+                    &*token.accessor == ANONYMOUS && token.roles.is_empty() && token.sources == Sources::default();
+                (!is_initial).then(|| format!("token {}", token.accessor))
+            }
+            (GlobalKey::Config(kind, name), _) => Some(format!("{kind} {name}")),
+            _ => Some("the roots of the mesh".to_owned()),
+        };
+        self.outdated(own).filter_map(name).collect()
+    }
+
+    /// The writes, of which each leaves a valid registry: everything but tokens is in the first. Only the last one has the
+    /// primary's index.
+    pub(super) fn writes(self, own: &Rows, mut seen: Option<PrimaryRow>, primary: &PrimaryRow) -> Vec<Replicate> {
+        let stays = |key: &GlobalKey| match key {
+            GlobalKey::Policy(id) if is_builtin(id) => true,
+            GlobalKey::Token(id) if &**id == ANONYMOUS => true,
+            _ => self.rows.contains_key(key),
+        };
+        let mut removed: Vec<GlobalKey> =
+            self.outdated(own).map(|(key, _)| key.clone()).filter(|key| !stays(key)).collect();
+        let rows = self.rows.into_iter().filter(|(key, row)| own.get(key) != Some(row)).map(|(_, row)| row);
+        let (mut tokens, mut changed): (Vec<_>, Vec<_>) = rows.partition(|row| matches!(row, GlobalRow::Token(..)));
+        let mut writes = Vec::new();
+        while writes.is_empty() || !tokens.is_empty() {
+            changed.extend(tokens.drain(..tokens.len().min(TOKENS_PER_WRITE)));
+            let replicated = if tokens.is_empty() { primary.replicated } else { Index::ZERO };
+            let (removed, changed) = (std::mem::take(&mut removed), std::mem::take(&mut changed));
+            let primary = PrimaryRow { replicated, ..primary.clone() };
+            writes.push(Replicate { seen: seen.replace(primary.clone()), primary, removed, changed });
+        }
+        writes
+    }
+}

@@ -1,0 +1,88 @@
+//! The handle of replication, and its writes.
+
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use callboard_cluster::Cluster;
+use callboard_cluster::acl::Acl;
+use callboard_cluster::links::Links;
+use callboard_proto::Index;
+use callboard_registry::{Command, Outcome, PrimaryRow, REPLICATION_COMMANDS, Replicate, Topic};
+use parking_lot::Mutex;
+
+use crate::connect::Authority;
+
+/// The largest write, in bytes: all changed entries except tokens.
+const WRITE_MAX: usize = 8 * 1024 * 1024;
+/// How long a global write waits for its own replication, and a server for the statements of the others.
+const PATIENCE: Duration = Duration::from_secs(3);
+
+/// Replication at one server; clones share it.
+#[derive(Clone)]
+pub struct Replication {
+    pub(super) cluster: Cluster,
+    pub(super) links: Links,
+    pub(super) acl: Arc<Acl>,
+    pub(super) authority: Authority,
+    pub(super) status: Arc<Mutex<ReplicationStatus>>,
+}
+
+/// How replication fares at a server of a secondary.
+#[derive(Debug, Clone, Default)]
+pub struct ReplicationStatus {
+    /// When the primary last responded with entries that could be taken over.
+    pub last_success: Option<SystemTime>,
+    /// Since when it has failed, and the latest reason.
+    pub failure: Option<(SystemTime, String)>,
+}
+
+impl Replication {
+    /// Nothing is replicated before [`Self::run`].
+    #[must_use]
+    pub fn new(cluster: Cluster, links: Links, acl: Arc<Acl>, authority: Authority) -> Self {
+        Self { cluster, links, acl, authority, status: Arc::default() }
+    }
+
+    /// Whether another datacenter is the primary.
+    #[must_use]
+    pub fn is_secondary(&self) -> bool {
+        *self.links.primary() != *self.links.own()
+    }
+
+    /// The status at this server.
+    #[must_use]
+    pub fn status(&self) -> ReplicationStatus {
+        self.status.lock().clone()
+    }
+
+    /// Waits, for a few seconds at most, until this server has the primary's entries up to an index.
+    pub async fn caught_up(&self, index: Index) {
+        let mut changes = self.cluster.hub().subscribe(&[Topic::Primary]);
+        let waited = async {
+            while self.cluster.registry().primary().is_none_or(|row| row.replicated < index) {
+                changes.changed().await;
+            }
+        };
+        // The write has succeeded either way.
+        let _ = tokio::time::timeout(PATIENCE, waited).await;
+    }
+
+    pub(super) async fn set_primary(&self, seen: Option<PrimaryRow>, primary: PrimaryRow) -> Result<(), String> {
+        self.write(Replicate { seen, primary, removed: Vec::new(), changed: Vec::new() }).await
+    }
+
+    pub(super) async fn write(&self, write: Replicate) -> Result<(), String> {
+        if !self.cluster.all_read(REPLICATION_COMMANDS, PATIENCE).await {
+            return Err(format!("upgrade all servers and read replicas of {} first", self.links.own()));
+        }
+        if postcard::serialize_with_flavor(&write, postcard::ser_flavors::Size::default())
+            .is_ok_and(|size| size > WRITE_MAX)
+        {
+            return Err(format!("the policies, roles and config entries to replicate exceed {WRITE_MAX} bytes"));
+        }
+        match self.cluster.propose(Command::Replicate(Box::new(write))).await.map_err(|error| error.to_string())? {
+            Outcome::Conflict => Err("the primary has changed, or later entries have arrived".to_owned()),
+            _ => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,105 @@
+//! The primary's side: responds with the entries that a secondary lacks.
+
+use std::time::Duration;
+
+use callboard_cluster::AgentResponse;
+use callboard_cluster::acl::Secret;
+use callboard_cluster::links::{LinkHandler, whole_body};
+use callboard_proto::Index;
+use callboard_proto::acl::{Level, Resource};
+use callboard_proto::api::query::Consistency;
+use callboard_proto::config_entry::EntryKind;
+use callboard_registry::{Hidden, PrimaryRow, Registry, Topic};
+use http::{Request, Response};
+use http_body_util::{BodyExt as _, Limited};
+use hyper::body::Incoming;
+use tokio::time::Instant;
+use tracing::info;
+
+use super::difference::Difference;
+use super::handle::Replication;
+use super::message::{Answer, Ask, PATH, Purpose, WAIT};
+use crate::connect;
+
+/// The largest request, in bytes.
+const ASK_MAX: usize = 64 * 1024;
+/// How long changes are collected for one response.
+const GATHER: Duration = Duration::from_millis(10);
+
+impl LinkHandler for Replication {
+    fn prefix(&self) -> &'static str {
+        PATH
+    }
+
+    fn answer_link(&self, datacenter: String, request: Request<Incoming>) -> AgentResponse<'_> {
+        Box::pin(async move {
+            let body = Limited::new(request.into_body(), ASK_MAX).collect().await.ok();
+            let answer = match body.and_then(|body| postcard::from_bytes(&body.to_bytes()).ok()) {
+                Some(ask) => self.answer(&datacenter, ask).await,
+                None => Err("the request cannot be read".to_owned()),
+            };
+            Response::new(whole_body(postcard::to_allocvec(&answer).expect("rows are plain data and always encode")))
+        })
+    }
+}
+
+impl Replication {
+    async fn answer(&self, secondary: &str, ask: Ask) -> Answer {
+        let topics = EntryKind::ALL.into_iter().map(Topic::Config).chain(Topic::PERMISSIONS);
+        let mut changes =
+            self.cluster.hub().subscribe(&topics.chain([Topic::CaRoots, Topic::Primary]).collect::<Vec<_>>());
+        let deadline = Instant::now() + WAIT;
+        loop {
+            // A lagging server would bring back what was deleted.
+            let view = self.cluster.query(Consistency::Leader).await.map_err(|error| error.to_string())?;
+            self.permit(&view.registry, &ask)?;
+            drop(view);
+            let mut row = self.found_federation().await?;
+            if ask.purpose == Purpose::Succeed {
+                let successor = PrimaryRow {
+                    datacenter: secondary.into(),
+                    epoch: row.epoch + 1,
+                    replicated: Index::ZERO,
+                    ..row.clone()
+                };
+                self.set_primary(Some(std::mem::replace(&mut row, successor.clone())), successor).await?;
+                info!(primary = secondary, "another datacenter is the primary now");
+            }
+            let registry = self.cluster.registry();
+            row.replicated = registry.global_index();
+            let difference = Difference::new(registry.global_rows(), &ask.hashes);
+            drop(registry);
+            let waits = ask.purpose == Purpose::Wait && difference.is_empty() && ask.known.as_ref() == Some(&row);
+            if !waits || tokio::time::timeout_at(deadline, changes.changed()).await.is_err() {
+                return Ok((row, difference));
+            }
+            tokio::time::sleep(GATHER).await;
+        }
+    }
+
+    fn permit(&self, registry: &Registry, ask: &Ask) -> Result<(), String> {
+        if self.is_secondary() {
+            return Err(format!("the primary datacenter is {}, not {}", self.links.primary(), self.links.own()));
+        }
+        if !self.acl.access_or_none(registry, &Secret::new(ask.token.reveal())).may(Resource::Acl, "", Level::Write) {
+            return Err("acl.tokens.replication must be a token of the primary with acl = \"write\"".to_owned());
+        }
+        Ok(())
+    }
+
+    /// Returns the row of this primary. The first request of a secondary creates it, and the root of the mesh.
+    async fn found_federation(&self) -> Result<PrimaryRow, String> {
+        match self.authority.started().await {
+            Ok(_) | Err(connect::Error::Disabled) => {}
+            Err(error) => return Err(error.to_string()),
+        }
+        if let Some(row) = self.cluster.registry().primary() {
+            return Ok(row.clone());
+        }
+        let federation = Hidden::new(&uuid::Uuid::new_v4().to_string());
+        let row = PrimaryRow { datacenter: self.links.own().into(), federation, ..PrimaryRow::default() };
+        // Another request may be faster; then its row applies.
+        let written = self.set_primary(None, row).await;
+        self.cluster.registry().primary().cloned().ok_or_else(|| written.err().unwrap_or_default())
+    }
+}
