@@ -15,6 +15,8 @@ use crate::wait;
 
 /// The time limit of a wait; only a hang reaches it.
 pub const LONG: Duration = Duration::from_secs(30);
+/// The `agent_recovery` token of a member whose access control denies by default.
+pub const RECOVERY: &str = "recovery";
 
 /// A member on its own loopback ports.
 #[derive(Debug)]
@@ -142,7 +144,12 @@ fn run(command: &mut Command) -> (Process, Http, Option<SocketAddr>, String) {
 
 /// Reads `/v1/agent/self`. In a cluster with access control, a client agent allows nothing until it knows the leader's rules.
 fn own_data(http: &Http) -> Value {
-    let permitted = || Some(http.get("/v1/agent/self")).filter(|reply| reply.status != 403);
+    let permitted = || {
+        [*http, http.with_token(RECOVERY)]
+            .iter()
+            .map(|http| http.get("/v1/agent/self"))
+            .find(|reply| reply.status != 403)
+    };
     wait::until("the permission to read the agent", LONG, permitted).ok().json()
 }
 

@@ -6,6 +6,7 @@
 #[path = "../../../tests/cluster/linear/checker.rs"]
 mod checker;
 mod clients;
+mod datacenters;
 mod disk;
 mod faults;
 mod history;

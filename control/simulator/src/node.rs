@@ -6,18 +6,22 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use callboard_cluster::acl::SharedTokens;
+use callboard_cluster::acl::{Acl, AclSettings, SharedTokens};
+use callboard_cluster::links::{LinkOptions, Links};
 use callboard_cluster::{
     self as cluster, BootstrapMode, Cluster, ClusterOptions, GossipOptions, GossipSockets, Keyring, KeyringOptions,
     RpcHandlers, RpcServer, retry_join,
 };
 use callboard_consensus::{Options, Role};
+use callboard_node::connect::{Authority, AuthorityOptions};
+use callboard_node::replication::Replication;
 use callboard_node::session::{self, SessionSettings, Sessions};
 use callboard_proto::NodeName;
+use callboard_proto::config_entry::Action;
 use callboard_registry::{AutopilotSettings, Topic};
 use parking_lot::Mutex;
 use tokio::sync::watch;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 use tracing::info;
 
@@ -25,14 +29,24 @@ use crate::disk::{Disk, Mount};
 use crate::history::{KEYS, value};
 use crate::network::{Interface, Network};
 
+/// How long a cluster without faults may take to serve at every server.
+const RECOVERY_MAX: Duration = Duration::from_secs(60);
 /// The pause before a server starts again on a full disk.
 const RESTART_DELAY: Duration = Duration::from_millis(200);
 
-/// The state that all servers of a run share.
+/// The state that the servers of a cluster share.
 pub(crate) struct Setup {
     pub(crate) network: Arc<Network>,
     pub(crate) size: u8,
     pub(crate) consensus: Options,
+    /// 1 or 2 in a run with two datacenters, of which the first begins as the primary.
+    pub(crate) datacenter: Option<u8>,
+}
+
+impl Setup {
+    fn ip(&self, number: u8) -> IpAddr {
+        ip(self.datacenter.unwrap_or(1), number)
+    }
 }
 
 pub(crate) struct Node {
@@ -67,20 +81,21 @@ pub(crate) enum Effect {
 pub(crate) struct Process {
     pub(crate) cluster: Cluster,
     pub(crate) sessions: Sessions,
+    pub(crate) replication: Option<Replication>,
     pub(crate) dead: CancellationToken,
     /// The value of the first key as a blocked reader last saw it.
     pub(crate) watched: Mutex<u64>,
 }
 
-fn ip(number: u8) -> IpAddr {
-    IpAddr::from([192, 0, 2, number])
+fn ip(datacenter: u8, number: u8) -> IpAddr {
+    IpAddr::from([192, 0, 2, (datacenter - 1) * 100 + number])
 }
 
 impl Node {
     pub(crate) fn start(number: u8, setup: &Arc<Setup>) -> Arc<Node> {
         let name = NodeName::parse(&format!("s{number}")).expect("it is a name");
         let (disk, outage, switched_off, process) = Default::default();
-        let node = Arc::new(Node { name, ip: ip(number), disk, outage, switched_off, process });
+        let node = Arc::new(Node { name, ip: setup.ip(number), disk, outage, switched_off, process });
         tokio::spawn(node.clone().supervise(setup.clone()));
         node
     }
@@ -122,9 +137,20 @@ impl Node {
         let sessions = Sessions::new(cluster.clone(), SessionSettings { ttl_min: Duration::ZERO });
         rpc.serve(RpcHandlers { sessions: Some(Arc::new(sessions.clone())), ..RpcHandlers::default() });
         tokio::spawn(session::watch(sessions.clone(), dead.clone()));
-        let others = (1..=setup.size).map(ip).filter(|ip| *ip != self.ip).map(|ip| ip.to_string()).collect();
+        let others = (1..=setup.size)
+            .map(|number| setup.ip(number))
+            .filter(|ip| *ip != self.ip)
+            .map(|ip| ip.to_string())
+            .collect();
         tokio::spawn(retry_join(cluster.clone(), others, Duration::from_secs(1), None, dead.clone()));
-        let process = Arc::new(Process { cluster: cluster.clone(), sessions, dead: dead.clone(), watched: 0.into() });
+        let replication = setup.datacenter.map(|own| self.link(&cluster, setup, 3 - own, dead));
+        let process = Arc::new(Process {
+            cluster: cluster.clone(),
+            sessions,
+            replication,
+            dead: dead.clone(),
+            watched: 0.into(),
+        });
         *self.process.lock() = Some(process.clone());
         let (mut status, mut key) = (cluster.subscribe(), cluster.hub().subscribe(&[Topic::Key(KEYS[0].into())]));
         loop {
@@ -138,6 +164,33 @@ impl Node {
         let reason = cluster.stop_reason().or(cluster.status().fatal).unwrap_or_default();
         tokio::spawn(async move { cluster.shutdown().await });
         reason
+    }
+
+    /// Starts the link to the other datacenter, and replication.
+    fn link(&self, cluster: &Cluster, setup: &Setup, other: u8, dead: &CancellationToken) -> Replication {
+        let interface = Interface { network: setup.network.clone(), ip: self.ip, dead: dead.clone() };
+        let port = interface.listen(8302);
+        let options = LinkOptions {
+            disabled: None,
+            dialer: Arc::new(interface),
+            tls: None,
+            domain: String::new(),
+            advertise: self.ip,
+            access_control: false,
+            primary: "dc1".to_owned(),
+            file: None,
+            retry_join: vec![ip(other, 1).to_string()],
+            retry_interval: Duration::from_secs(1),
+        };
+        let links = Links::new(cluster.clone(), options);
+        let acl = Arc::new(Acl::new(AclSettings::default()).expect("there is no file of tokens"));
+        let (datacenter, primary, first) = (links.own().into(), "dc1".into(), std::iter::empty().collect());
+        let mesh = AuthorityOptions { datacenter, primary, enabled: false, default_action: Action::Allow, first };
+        let replication = Replication::new(cluster.clone(), links.clone(), acl, Authority::new(cluster.clone(), mesh));
+        tokio::spawn(links.clone().serve(port, vec![Arc::new(replication.clone())], dead.clone()));
+        tokio::spawn(links.run(dead.clone()));
+        tokio::spawn(replication.clone().run(dead.clone()));
+        replication
     }
 
     fn options(&self, setup: &Setup, dead: &CancellationToken) -> ClusterOptions {
@@ -155,7 +208,7 @@ impl Node {
             advertise: self.ip,
             name: self.name.clone(),
             node_id: None,
-            datacenter: "dc1".to_owned(),
+            datacenter: format!("dc{}", setup.datacenter.unwrap_or(1)),
             wan_port: 8302,
             server: true,
             observer: false,
@@ -187,6 +240,23 @@ impl Process {
             biased;
             () = self.dead.cancelled() => None,
             answer = tokio::time::timeout(within, request) => answer.ok()?.ok(),
+        }
+    }
+}
+
+/// Waits until a condition has held at each server.
+pub(crate) async fn until_all(nodes: &[Arc<Node>], failure: &str, holds: impl AsyncFn(&Process) -> bool) {
+    let deadline = Instant::now() + RECOVERY_MAX;
+    for node in nodes {
+        loop {
+            let process = node.process();
+            if let Some(process) = &process
+                && holds(process).await
+            {
+                break;
+            }
+            assert!(Instant::now() < deadline, "{} {failure}\n{:?}", node.name, process.map(|at| at.cluster.status()));
+            sleep(Duration::from_millis(100)).await;
         }
     }
 }

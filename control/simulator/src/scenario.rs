@@ -16,14 +16,12 @@ use crate::clients::Clients;
 use crate::faults::Faults;
 use crate::history::KEYS;
 use crate::invariants::{Invariants, checkpoint};
-use crate::node::{Node, Process, Setup};
-use crate::recovery;
+use crate::node::{Node, Process, Setup, until_all};
 use crate::system::{self, elapsed, millis};
+use crate::{datacenters, recovery};
 
 /// The number of faults in a run.
 const FAULTS: usize = 10;
-/// How long a cluster without faults may take to serve at every server.
-const RECOVERY_MAX: Duration = Duration::from_secs(60);
 /// The real time after which a run counts as an endless loop.
 const RUN_MAX: Duration = Duration::from_secs(120);
 
@@ -48,7 +46,7 @@ pub(crate) fn run(seed: u64, log: Option<String>) -> Result<ExitCode> {
         runtime.on_thread_park(move || checked.lock().check());
         runtime.on_thread_unpark(move || system::set_elapsed(start.elapsed()));
         let runtime = runtime.build().expect("it needs nothing of the system");
-        let answers = runtime.block_on(scenario(&invariants));
+        let answers = runtime.block_on(scenario(seed, &invariants));
         println!("no finding in {} steps, {answers} responses and {:?}", invariants.lock().steps, elapsed());
         std::process::exit(0);
     })?;
@@ -57,7 +55,7 @@ pub(crate) fn run(seed: u64, log: Option<String>) -> Result<ExitCode> {
 }
 
 /// Returns the number of responses that clients got.
-async fn scenario(invariants: &Arc<Mutex<Invariants>>) -> usize {
+async fn scenario(seed: u64, invariants: &Arc<Mutex<Invariants>>) -> usize {
     // Small limits, so that a short run fills segments, reads from the disk, purges, and sends checkpoints.
     let consensus = Options {
         checkpoint_every: fastrand::u64(1..20),
@@ -65,8 +63,11 @@ async fn scenario(invariants: &Arc<Mutex<Invariants>>) -> usize {
         tail_entries_max: fastrand::usize(..30),
         ..Options::default()
     };
+    if seed.is_multiple_of(8) {
+        return datacenters::scenario(&consensus, invariants).await;
+    }
     let size = [1, 3, 3, 3, 3, 3, 3, 5][fastrand::usize(..8)];
-    let setup = Arc::new(Setup { network: Arc::default(), size, consensus });
+    let setup = Arc::new(Setup { network: Arc::default(), size, consensus, datacenter: None });
     let nodes: Vec<Arc<Node>> = (1..=size).map(|number| Node::start(number, &setup)).collect();
     invariants.lock().observe(&nodes);
     let clients = Clients::default();
@@ -134,21 +135,4 @@ async fn endure(
     let is_equal = async |at: &Process| nodes[0].process().is_some_and(|first| state(&first) == state(at));
     until_all(nodes, "keeps another registry than the first server", is_equal).await;
     clients.history.lock().check()
-}
-
-/// Waits until a condition has held at each server.
-async fn until_all(nodes: &[Arc<Node>], failure: &str, holds: impl AsyncFn(&Process) -> bool) {
-    let deadline = Instant::now() + RECOVERY_MAX;
-    for node in nodes {
-        loop {
-            let process = node.process();
-            if let Some(process) = &process
-                && holds(process).await
-            {
-                break;
-            }
-            assert!(Instant::now() < deadline, "{} {failure}\n{:?}", node.name, process.map(|at| at.cluster.status()));
-            sleep(Duration::from_millis(100)).await;
-        }
-    }
 }

@@ -27,7 +27,9 @@ fn open(name: &str, folder: &Path) -> WanServer {
 }
 
 fn guarded(name: &str, folder: &Path, default: &str, replication: &str, join: &[&str]) -> WanServer {
-    let acl = json!({"enabled": true, "default_policy": default, "tokens": {"initial_management": MANAGEMENT, "replication": replication}});
+    let tokens =
+        json!({"initial_management": MANAGEMENT, "replication": replication, "agent_recovery": member::RECOVERY});
+    let acl = json!({"enabled": true, "default_policy": default, "tokens": tokens});
     let settings =
         json!({"primary_datacenter": "dc1", "acl": acl, "tls": tls(folder, name, "server"), "retry_join_wan": join});
     let mut server = WanServer::alone(name, folder, &settings);
