@@ -93,7 +93,7 @@ impl Dns {
     /// # Errors
     /// When none arrives in time.
     pub fn udp_within(&self, bytes: &[u8], timeout: Duration) -> io::Result<Vec<u8>> {
-        let socket = UdpSocket::bind("127.0.0.1:0")?;
+        let socket = UdpSocket::bind(if self.address.ip().is_loopback() { "127.0.0.1:0" } else { "0.0.0.0:0" })?;
         socket.set_read_timeout(Some(timeout))?;
         socket.send_to(bytes, self.address)?;
         let mut answer = vec![0; 65_535];

@@ -44,6 +44,12 @@ impl Network {
         Ok(network)
     }
 
+    /// The name of the namespace, for `ip`.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        self.namespace.name()
+    }
+
     /// Returns a command that runs a program in the namespace. Its process id is that of the program.
     #[must_use]
     pub fn inside(&self, program: &Path) -> Command {

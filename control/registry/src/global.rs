@@ -132,7 +132,7 @@ impl Registry {
                 self.config.rows.insert(place, ConfigRow { created, ..row });
             }
             GlobalRow::Authority(trust_domain, roots, settings) => {
-                self.put_authority(trust_domain, roots, settings, change)
+                self.put_authority(trust_domain, roots, settings, change);
             }
         }
         Ok(())

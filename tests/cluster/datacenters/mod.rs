@@ -2,4 +2,5 @@
 
 mod copies;
 mod links;
+mod outages;
 mod primary;

@@ -4,6 +4,7 @@ use std::error::Error;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt as _;
@@ -15,11 +16,13 @@ use hyper::client::conn::http2;
 use hyper::rt::Executor;
 use hyper_util::rt::TokioIo;
 use rustls::pki_types::{CertificateDer, ServerName};
+use tokio::sync::watch;
 use tokio_rustls::TlsConnector;
+use tokio_util::io::InspectReader;
 use tokio_util::sync::CancellationToken;
 
 use super::greeting::{self, GREETING_MAX, Greeting};
-use crate::sockets::Dialer;
+use crate::sockets::{Dialer, Stream};
 use crate::tls::Tls;
 
 /// How much of one body may be under way. It bounds how long a large body delays a greeting.
@@ -44,6 +47,8 @@ pub(super) struct Connection {
     pub(super) certificate: Option<CertificateDer<'static>>,
     pub(super) sender: Sender,
     pub(super) closed: CancellationToken,
+    /// Signals that bytes have arrived.
+    received: watch::Receiver<()>,
 }
 
 #[derive(Clone)]
@@ -62,7 +67,10 @@ impl<F: Future<Output: Send> + Send + 'static> Executor<F> for Until {
 impl Connection {
     /// Connects. The caller limits the time, and checks the name in the certificate once it knows the datacenter.
     pub(super) async fn open(dialer: &dyn Dialer, tls: Option<&Arc<Tls>>, address: SocketAddr) -> Result<Self, Cause> {
-        let (mut stream, mut certificate) = (dialer.connect(address).await?, None);
+        let (arrival, received) = watch::channel(());
+        let mut stream: Box<dyn Stream> =
+            Box::new(InspectReader::new(dialer.connect(address).await?, move |_| arrival.send_replace(())));
+        let mut certificate = None;
         if let Some(tls) = tls {
             let secured =
                 TlsConnector::from(tls.config_for_agents()).connect(ServerName::from(address.ip()), stream).await;
@@ -77,7 +85,13 @@ impl Connection {
         // The requests report its error.
         let ended = closed.clone().drop_guard();
         Until(closed.clone()).execute(driver.map(move |_| drop(ended)));
-        Ok(Self { address, certificate, sender: Sender(sender), closed })
+        Ok(Self { address, certificate, sender: Sender(sender), closed, received })
+    }
+
+    /// Returns when no byte has arrived for this long. On a slow link, a response may wait longer behind a large body.
+    pub(super) async fn silent_for(&self, time: Duration) {
+        let mut received = self.received.clone();
+        while let Ok(Ok(())) = tokio::time::timeout(time, received.changed()).await {}
     }
 
     pub(super) async fn greet(&self, own: &Greeting) -> Result<Greeting, Cause> {

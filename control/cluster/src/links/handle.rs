@@ -28,7 +28,7 @@ use crate::tls::Tls;
 
 /// The maximum number of requests that wait for a response on one link, blocked reads included.
 pub(super) const REQUESTS_MAX: usize = 4096;
-/// How long a server may take to connect and to respond to a greeting.
+/// How long a server may take to connect, and may be silent after a greeting.
 pub(super) const SILENCE_MAX: Duration = Duration::from_millis(2500);
 
 /// The settings of links.
@@ -225,7 +225,7 @@ impl Links {
                 (Some((_, sender)), _, requests) => break (sender, requests),
                 (None, true, _) => return Err(LinkError::Down),
                 (None, false, _) => {
-                    _ = tokio::time::timeout_at(deadline, changed.changed()).await.map_err(|_| LinkError::Down)?
+                    _ = tokio::time::timeout_at(deadline, changed.changed()).await.map_err(|_| LinkError::Down)?;
                 }
             }
         };

@@ -201,9 +201,14 @@ impl Links {
     async fn greet_regularly(&self, datacenter: &str, connection: &Connection) -> String {
         loop {
             let begun = Instant::now();
-            let theirs = match in_time(connection.address, self.exchange(connection)).await {
+            let greeted = tokio::select! {
+                biased;
+                greeted = self.exchange(connection) => greeted,
+                () = connection.silent_for(SILENCE_MAX) => Err(format!("no response within {SILENCE_MAX:?}").into()),
+            };
+            let theirs = match greeted {
                 Ok(theirs) => theirs,
-                Err(reason) => return reason,
+                Err(error) => return format!("{}: {error}", connection.address),
             };
             self.with_link(datacenter, |link| {
                 link.round_trip = Some((link.round_trip.unwrap_or(begun.elapsed()) * 7 + begun.elapsed()) / 8);

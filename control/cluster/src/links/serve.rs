@@ -27,8 +27,10 @@ use crate::descriptors::{Descriptor, Purpose};
 use crate::rpc::refusals::Refusals;
 use crate::sockets::{Listener, Stream};
 
-/// How long a connection stays open without an accepted greeting.
+/// How long a connection stays open before its first accepted greeting.
 const QUIET_MAX: Duration = Duration::from_secs(10);
+/// The same between two greetings, which large bodies delay on a slow link.
+const BUSY_MAX: Duration = Duration::from_mins(2);
 /// The maximum number of connections from one address.
 const PER_ADDRESS_MAX: usize = 256;
 
@@ -111,7 +113,12 @@ impl Port {
         builder.initial_stream_window_size(STREAM_WINDOW).initial_connection_window_size(CONNECTION_WINDOW);
         // Bodies that do not end come in addition to the waiting requests, and all of these may be cancelled at once.
         builder.max_concurrent_streams(4 * REQUESTS_MAX as u32).max_pending_accept_reset_streams(REQUESTS_MAX);
-        let quiet = async { while let Ok(Ok(())) = timeout(QUIET_MAX, greetings.changed()).await {} };
+        let quiet = async {
+            let mut patience = QUIET_MAX;
+            while let Ok(Ok(())) = timeout(patience, greetings.changed()).await {
+                patience = BUSY_MAX;
+            }
+        };
         tokio::select! {
             served = builder.serve_connection(TokioIo::new(stream), service) => Ok(served?),
             () = quiet => Err("it sends no greetings".into()),

@@ -166,7 +166,7 @@ async fn start(folder: &Path, tls: &Arc<Tls>) -> Cluster {
         Cluster::start(ClusterOptions { data_dir: Some(folder.join("data")), network, ..options }).await.unwrap();
     rpc.serve(RpcHandlers {
         access_control: Some(Arc::new(Open)),
-        name_lookup: Some(Box::new(|_, _, question| Ok(question.to_vec()))),
+        name_lookup: Some(Box::new(|_, question| Box::pin(async move { Ok(question.to_vec()) }))),
         ..RpcHandlers::default()
     });
     cluster

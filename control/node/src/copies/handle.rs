@@ -209,7 +209,7 @@ impl Copies {
     #[must_use]
     pub fn patience(&self, datacenter: &str) -> Duration {
         let round_trip = self.0.links.status(datacenter).and_then(|link| link.round_trip);
-        Duration::from_millis(500) + 3 * round_trip.unwrap_or_default()
+        Duration::from_millis(500) + 3 * round_trip.unwrap_or_default().min(Duration::from_secs(1))
     }
 
     /// Local tokens of this datacenter mean nothing to the origin, and its own are unknown here.
