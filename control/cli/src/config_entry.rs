@@ -1,14 +1,14 @@
 //! `config`: config entries.
 
-use callboard_proto::hcl;
+use callboard_proto::api::loose;
 use clap::{Args, Subcommand};
 use http::StatusCode;
 use serde_json::Value;
 
 use crate::client::{Api, ClientFlags, Target, decode, rows};
+use crate::definition_file;
 use crate::error::{CommandResult, Failure, Kind};
 use crate::flags::ListFlag;
-use crate::input::file_text;
 use crate::output::{print_json, print_line, text};
 
 /// Read and write config entries
@@ -115,8 +115,7 @@ async fn read(one: One) -> CommandResult {
 
 /// Reads an entry from a file, with its kind and name.
 fn entry(path: &str) -> Result<(Value, String, String), Failure> {
-    let value = hcl::parse(&file_text(path)?);
-    let value = value.map_err(|error| Failure::usage(format!("Failed to decode config entry input: {error}")))?;
+    let value = loose::entry(definition_file::read(path, "Failed to decode config entry input")?);
     let member = |name: &str| {
         let map = value.as_object()?;
         map.iter().find(|(key, _)| key.eq_ignore_ascii_case(name))?.1.as_str().map(str::to_owned)

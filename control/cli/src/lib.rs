@@ -16,6 +16,7 @@ mod connect;
 mod connect_ca;
 mod data_dir;
 mod debug;
+mod definition_file;
 mod doctor;
 mod envoy;
 mod envoy_tls;

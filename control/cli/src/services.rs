@@ -1,13 +1,12 @@
 //! `services`: registers and deregisters services, and exports them to peers. Its other commands are in `inventory`.
 
-use callboard_node::config_services::one_list_of_checks;
-use callboard_proto::hcl;
+use callboard_proto::api::loose;
 use clap::{Args, Subcommand};
 use serde_json::{Map, Value, json};
 
 use crate::client::{Api, ClientFlags, Target, rows};
+use crate::definition_file;
 use crate::error::{CommandResult, Failure, Kind};
-use crate::input::file_text;
 use crate::inventory::services::{self as operations, Operation};
 use crate::output::{print_line, text};
 
@@ -102,11 +101,11 @@ pub(crate) async fn run(services: Services) -> CommandResult {
 fn defined(files: &[String]) -> Result<Vec<Value>, Failure> {
     let mut found = Vec::new();
     for path in files {
-        let value = hcl::parse(&file_text(path)?);
-        let mut value = value.map_err(|error| Failure::usage(format!("reading {path}: {error}")))?;
+        let mut value = definition_file::read(path, &format!("reading {path}"))?;
         let before = found.len();
-        for member in ["service", "services"] {
-            match value[member].take() {
+        let is_service = |key: &str| key.eq_ignore_ascii_case("service") || key.eq_ignore_ascii_case("services");
+        for (_, given) in value.as_object_mut().into_iter().flatten().filter(|(key, _)| is_service(key)) {
+            match given.take() {
                 Value::Array(list) => found.extend(list),
                 one @ Value::Object(_) => found.push(one),
                 _ => {}
@@ -116,7 +115,7 @@ fn defined(files: &[String]) -> Result<Vec<Value>, Failure> {
             return Err(Failure::usage(format!("{path} defines no service; expected the key `service` or `services`")));
         }
     }
-    Ok(found.into_iter().map(one_list_of_checks).collect())
+    Ok(found.into_iter().map(loose::service).collect())
 }
 
 /// A field of a definition, whose names can be spelled in several ways.

@@ -18,7 +18,6 @@ use callboard_proto::text::Text;
 use callboard_proto::{CheckId, Instance, InstanceId};
 use callboard_registry::{Command, Missing, NodeUpdate, Prune, Registration};
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 use tracing::{error, warn};
 
 use crate::check::Checks;
@@ -256,21 +255,6 @@ impl ConfigServices {
         let write = || private_files::replace(path, &serde_json::to_vec(owned)?);
         write().map_err(|source| DefinitionError::List { path: path.clone(), source })
     }
-}
-
-/// HCL writes several checks as several blocks named `check`; they become one list.
-#[must_use]
-pub fn one_list_of_checks(mut service: Value) -> Value {
-    if let Some(map) = service.as_object_mut()
-        && let Some(Value::Array(_)) = map.get("check")
-        && let Some(Value::Array(mut blocks)) = map.remove("check")
-    {
-        if let Some(Value::Array(more)) = map.remove("checks") {
-            blocks.extend(more);
-        }
-        map.insert("checks".to_owned(), Value::Array(blocks));
-    }
-    service
 }
 
 #[cfg(test)]

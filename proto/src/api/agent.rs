@@ -207,7 +207,7 @@ impl ServiceRequest {
             tags: self
                 .tags
                 .iter()
-                .map(|tag| text("Tags", tag, TAG_MAX))
+                .map(|tag| text("Tags", tag, TEXT_MAX))
                 .collect::<Result<Vec<_>, _>>()?
                 .into_iter()
                 .collect(),

@@ -13,7 +13,7 @@ use serde::{Deserialize, forward_to_deserialize_any};
 use serde_json::{Map, Value};
 
 pub(crate) use super::newer_fields::{check_tenancy, is_same_field};
-use super::{newer_fields, unused_fields};
+use super::{loose, newer_fields, unused_fields};
 use crate::json;
 
 /// A value that is parsed and dropped, so that it can neither be stored nor logged.
@@ -166,7 +166,7 @@ impl<'a> Loose<'a> {
         check_tenancy(&map).map_err(DecodeError::new)?;
         newer_fields::express(structure, &mut map).map_err(DecodeError::new)?;
         let mut known = Vec::with_capacity(map.len());
-        for (name, value) in map {
+        for (name, mut value) in map {
             let Some(field) = fields.iter().find(|field| is_same_field(field, &name)) else {
                 let name: String = name.chars().take(64).collect();
                 match unknown.handling {
@@ -180,6 +180,7 @@ impl<'a> Loose<'a> {
             if let Some(place) = known.iter().position(|(seen, ..): &(Cow<'_, str>, String, Value)| seen == field) {
                 known.remove(place);
             }
+            loose::drop_absent(structure, field, &mut value);
             if !value.is_null() {
                 known.push((Cow::Borrowed(*field), name, value));
             }

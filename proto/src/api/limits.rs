@@ -4,9 +4,9 @@
 pub const ADDRESS_MAX: usize = 512;
 /// The maximum number of tagged addresses of a node.
 pub const ADDRESSES_MAX: usize = 64;
-/// The longest tag, or path of a socket.
+/// The longest path of a socket.
 pub const TAG_MAX: usize = 1024;
-/// The longest free text: notes, output, body, an argument, the settings of a proxy.
+/// The longest free text: a tag, notes, output, body, an argument, the settings of a proxy.
 pub const TEXT_MAX: usize = 64 * 1024;
 /// The maximum number of arguments of a script.
 pub const ARGUMENTS_MAX: usize = 256;

@@ -23,6 +23,7 @@ mod instance;
 pub mod intention;
 pub mod kv;
 pub mod limits;
+pub mod loose;
 pub mod meta;
 mod newer_fields;
 #[cfg(feature = "server")]

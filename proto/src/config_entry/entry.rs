@@ -19,6 +19,7 @@ use super::router::ServiceRouter;
 use super::rules::{InvalidEntry, Rules};
 use super::splitter::ServiceSplitter;
 use crate::api::decode::{DecodeError, Unknown, from_value, is_same_field};
+use crate::api::loose;
 use crate::api::valid::validate_meta;
 use crate::json;
 use crate::name::ServiceName;
@@ -70,7 +71,7 @@ impl ConfigEntry {
     /// [`EntryError::Decode`] names the field that cannot be parsed, [`EntryError::Invalid`] the broken rule.
     pub fn parse(body: &[u8]) -> Result<ConfigEntry, EntryError> {
         let value = json::parse(body).map_err(EntryError::Decode)?;
-        let mut entry = ConfigEntry::read(value, Unknown::Refuse).map_err(EntryError::Decode)?;
+        let mut entry = ConfigEntry::read(loose::entry(value), Unknown::Refuse).map_err(EntryError::Decode)?;
         entry.normalise();
         entry.validate()?;
         Ok(entry)

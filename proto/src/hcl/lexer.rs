@@ -145,9 +145,9 @@ impl<'t> Lexer<'t> {
         let rest = rest.strip_prefix("<<").ok_or_else(|| self.expected(begin, "\"<<\" and a name"))?;
         let (rest, indented) = rest.strip_prefix('-').map_or((rest, false), |rest| (rest, true));
         let (name, body) = rest.split_once('\n').ok_or_else(|| self.expected(begin, "lines behind \"<<\""))?;
-        let name = name.strip_suffix('\r').unwrap_or(name);
-        if name.is_empty() || !name.chars().all(char::is_alphanumeric) {
-            return Err(self.expected(begin, "\"<<\" and a name of letters and digits, alone in its line"));
+        let name = name.trim_end();
+        if name.is_empty() || !name.chars().all(|letter| letter.is_alphanumeric() || letter == '_') {
+            return Err(self.expected(begin, "\"<<\" and a name of letters, digits and _, alone in its line"));
         }
         let mut lines = Vec::new();
         let mut length = 0;

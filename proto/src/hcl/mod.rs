@@ -16,4 +16,4 @@ mod tests;
 
 pub use count::{CONTAINERS_MAX, VALUES_MAX, check_json_size};
 pub use error::{DEPTH_MAX, Error};
-pub use parse::parse;
+pub use parse::{parse, parse_file};

@@ -6,6 +6,7 @@ use super::count::check_json_size;
 use super::error::Error;
 use super::reader;
 use crate::json::reason;
+use crate::position::Position;
 
 /// Parses HCL, or JSON if the text begins with a brace.
 ///
@@ -16,11 +17,28 @@ use crate::json::reason;
 /// The reason, with line and column. A setting that is given twice is refused, because it is unclear which value
 /// applies.
 pub fn parse(text: &str) -> Result<Value, Error> {
+    match read(text)? {
+        (value, None) => Ok(value),
+        (_, Some((at, name))) => Err(Error::Twice { at, name }),
+    }
+}
+
+/// As [`parse`], but a setting may be repeated, as in Consul's files. Also returns a warning about the first one.
+///
+/// # Errors
+/// The reason, with line and column.
+pub fn parse_file(text: &str) -> Result<(Value, Option<String>), Error> {
+    let (value, repeated) = read(text)?;
+    let warning = |(at, name)| format!("{at}: {name:?} is repeated; the last value applies, and lists are joined");
+    Ok((value, repeated.map(warning)))
+}
+
+fn read(text: &str) -> Result<(Value, Option<(Position, String)>), Error> {
     // Some editors begin a file with a byte-order mark.
     let plain = text.strip_prefix('\u{feff}').unwrap_or(text);
     if plain.trim_start().starts_with('{') {
         check_json_size(plain)?;
-        return serde_json::from_str(plain).map_err(|error| Error::Json(reason(&error)));
+        return serde_json::from_str(plain).map(|value| (value, None)).map_err(|error| Error::Json(reason(&error)));
     }
     reader::read(text)
 }

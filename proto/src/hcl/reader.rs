@@ -5,14 +5,15 @@ use serde_json::{Map, Value};
 use super::count::Count;
 use super::error::{DEPTH_MAX, Error};
 use super::lexer::{Lexer, Token, TokenKind};
+use crate::position::Position;
 
-/// Parses a complete text.
-pub(super) fn read(text: &str) -> Result<Value, Error> {
+/// Parses a complete text. Also returns the first setting that is given twice.
+pub(super) fn read(text: &str) -> Result<(Value, Option<(Position, String)>), Error> {
     let mut lexer = Lexer::new(text);
     let token = lexer.next()?;
-    let mut reader = Reader { lexer, token, count: Count::default() };
+    let mut reader = Reader { lexer, token, count: Count::default(), repeated: None };
     let settings = reader.settings(&TokenKind::End, 0)?;
-    Ok(Value::Object(settings))
+    Ok((Value::Object(settings), reader.repeated))
 }
 
 struct Reader<'t> {
@@ -20,6 +21,7 @@ struct Reader<'t> {
     /// The current token.
     token: Token<'t>,
     count: Count,
+    repeated: Option<(Position, String)>,
 }
 
 /// A name or a label, and its position.
@@ -119,7 +121,7 @@ impl<'t> Reader<'t> {
     }
 
     /// Stores a value under its names. Several objects with the same names become a list.
-    fn place(&self, settings: &mut Map<String, Value>, keys: Vec<Key>, value: Value) -> Result<(), Error> {
+    fn place(&mut self, settings: &mut Map<String, Value>, keys: Vec<Key>, value: Value) -> Result<(), Error> {
         let mut keys = keys.into_iter();
         let Some(key) = keys.next() else { return Ok(()) };
         let labels: Vec<Key> = keys.collect();
@@ -138,6 +140,14 @@ impl<'t> Reader<'t> {
             // time.
             Value::Array(list) if value.is_object() && list.last().is_none_or(Value::is_object) => {
                 list.push(nested(labels, value));
+                Ok(())
+            }
+            _ if !present.is_object() && !value.is_object() && present.is_array() == value.is_array() => {
+                match (present, value) {
+                    (Value::Array(list), Value::Array(more)) => list.extend(more),
+                    (present, value) => *present = value,
+                }
+                self.repeated.get_or_insert_with(|| (self.lexer.position(key.at), key.name));
                 Ok(())
             }
             _ => Err(Error::Twice { at: self.lexer.position(key.at), name: key.name }),

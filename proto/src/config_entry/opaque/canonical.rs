@@ -148,7 +148,7 @@ mod tests {
         check(ingress(json!({"Port": 1, "Protocol": "udp", "Services": [{"Name": "a"}]})), "Protocol must be");
         check(ingress(json!({"Port": 1, "Services": [{"Name": "*"}]})), "Wildcard");
         check(ingress(json!({"Port": 1, "Services": [{"Name": "a", "Nope": 1}]})), "Listeners[0].Services[0].Nope");
-        check(ingress(json!({"Port": 1, "Services": {}})), "Listeners[0].Services: expected a list");
+        check(ingress(json!({"Port": 1, "Services": 7})), "Listeners[0].Services[0]: expected an object");
         let terminating = |service: Value| json!({"Kind": "terminating-gateway", "Name": "out", "Services": [service]});
         check(terminating(json!({"Name": "a", "CertFile": "c"})), "CertFile and KeyFile");
         check(json!({"Kind": "exported-services", "Services": [{"Name": "a"}]}), "at least one consumer");

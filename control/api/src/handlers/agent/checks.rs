@@ -131,7 +131,7 @@ fn checks(call: &Call<'_>) -> Result<Response, Failure> {
 async fn register(call: &mut Call<'_>) -> Result<Response, Failure> {
     let scope = call.scope()?;
     let body = call.body(BODY_MAX).await?;
-    let request: CheckRequest = from_slice(&body, Unknown::Refuse)?;
+    let request: CheckRequest = super::definition::decode(&body)?;
     let instance = match request.service_id.as_str() {
         "" => InstanceId::none(),
         text => InstanceId::parse(text).map_err(|error| Failure::BadRequest(format!("Invalid ServiceID: {error}")))?,
