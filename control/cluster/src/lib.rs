@@ -9,7 +9,10 @@
 mod access_control;
 pub mod acl;
 mod agent_forwarding;
+mod allowed_networks;
+pub mod auto_encrypt;
 mod batch;
+mod certificate_issuer;
 pub mod client_connections;
 mod comparison;
 mod cut_off;
@@ -54,6 +57,8 @@ pub mod watch;
 mod write_outcomes;
 
 pub use access_control::{AccessControl, Agent, AgentResponse, NameLookup, StreamHandler};
+pub use allowed_networks::only_from;
+pub use certificate_issuer::{AgentCertificate, CertificateIssuer, CertificateRequest, Issuing};
 pub use decision_expiry::expire_decisions;
 pub use error::Error;
 pub use gossip::{

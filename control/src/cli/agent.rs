@@ -22,6 +22,7 @@ use crate::error::Error;
 use crate::server::listen::Listeners;
 use crate::server::log_file::Writer;
 use crate::server::reload::Reloader;
+use crate::server::syslog::Syslog;
 use crate::server::{LogLevel, Process, Server, log_filter, reachable, service_manager};
 
 #[allow(clippy::print_stdout, reason = "the result of a command goes to standard output")]
@@ -70,9 +71,13 @@ pub(super) fn run(flags: &AgentFlags) -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
+    let logs_elsewhere = config.log.syslog.is_some() || config.log.file.is_some();
     match runtime.block_on(agent(config, process)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
+            if logs_elsewhere {
+                tracing::error!(error = &error as &dyn std::error::Error, "the node has failed");
+            }
             print_error(&error);
             if let Some(hint) = hint(&error) {
                 print_note(format!("hint: {hint}"));
@@ -119,7 +124,14 @@ fn log(config: &Config, monitor: &LogStream) -> Result<LogLevel, Error> {
         None => Writer::default(),
         Some(file) => Writer::also_to(file).map_err(|source| Error::LogFile { path: file.path.clone(), source })?,
     };
+    let writer = match &config.log.syslog {
+        None => writer,
+        Some(syslog) => {
+            writer.with_syslog(Syslog::open(syslog).map_err(|source| Error::Socket { what: "syslog", source })?)
+        }
+    };
     let colour = io::stderr().is_terminal()
+        && config.log.syslog.is_none()
         && config.log.file.is_none()
         && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
     let lines = tracing_subscriber::fmt::layer().with_writer(writer.json(config.log.json)).with_ansi(colour);

@@ -4,9 +4,12 @@ use std::path::PathBuf;
 
 use callboard_cli::print_line;
 use callboard_cli::{CommandResult, Failure, Kind};
+use callboard_cluster::tls::TlsError;
 use clap::Args;
 
 use crate::config::Config;
+use crate::error::Error;
+use crate::server::certificates::Certificates;
 
 /// Check configuration files
 #[derive(Debug, Args)]
@@ -25,8 +28,17 @@ pub(super) struct Validate {
 pub(super) fn run(validate: Validate) -> CommandResult {
     let config = Config::check(validate.paths, validate.config_format);
     let config = config.map_err(|error| Failure::caused_by(Kind::Failed, "the configuration is not valid", &error))?;
+    let Certificates { errors, mut warnings, .. } = Certificates::load(&config);
+    for error in errors {
+        // Files are often validated on another host, or by another user.
+        let Error::Tls(TlsError::Read { path, source }) = &error else {
+            return Err(Failure::caused_by(Kind::Failed, "the configuration is not valid", &error));
+        };
+        warnings.push(format!("reading {}: {source}; the agent does not start without it", path.display()));
+    }
+    warnings.dedup();
     if !validate.quiet.unwrap_or(false) {
-        for warning in &config.warnings {
+        for warning in config.warnings.iter().chain(&warnings) {
             print_line(format!("warning: {warning}"))?;
         }
         for note in &config.notes {

@@ -18,7 +18,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 /// The default time after which a failed node is removed.
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(72 * 3600);
 /// The shortest accepted time.
-const RECONNECT_TIMEOUT_MIN: Duration = Duration::from_secs(8 * 3600);
+pub(super) const RECONNECT_TIMEOUT_MIN: Duration = Duration::from_secs(8 * 3600);
 
 /// The role of this node in the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -86,9 +86,6 @@ impl ClusterSettings {
             return Err(invalid("performance.raft_multiplier", "must be 1 to 10"));
         }
         let reconnect_timeout = positive("reconnect_timeout", file.reconnect_timeout, RECONNECT_TIMEOUT)?;
-        if reconnect_timeout < RECONNECT_TIMEOUT_MIN {
-            return Err(invalid("reconnect_timeout", "must be at least 8h"));
-        }
         Ok(ClusterSettings {
             server,
             bootstrap,

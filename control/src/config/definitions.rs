@@ -4,10 +4,10 @@
 //! `config_services` registers them.
 
 use callboard_node::config_services::Definition;
-use callboard_node::config_services::one_list_of_checks;
 use callboard_proto::api::agent::ServiceRequest;
 use callboard_proto::api::check::{CheckRequest, NewCheck};
 use callboard_proto::api::decode::{Unknown, from_value};
+use callboard_proto::api::loose;
 use callboard_proto::api::sidecar::Sidecar;
 use callboard_proto::text::Text;
 use callboard_proto::{InstanceId, NodeName};
@@ -34,21 +34,24 @@ impl Definitions {
         }
         let node = NodeName::parse("node").unwrap_or_default();
         for key in ["service", "services"] {
-            for (place, value) in remove(tree, key).into_iter().enumerate() {
+            for (place, value) in remove(tree, key).into_iter().enumerate().filter(|(_, value)| !loose::is_empty(value))
+            {
                 let wrong = |reason: String| format!("{key}.{place}: {reason}");
-                let token = value.get("token").and_then(Value::as_str).filter(|token| !token.is_empty());
+                let token =
+                    value.get("token").or(value.get("Token")).and_then(Value::as_str).filter(|token| !token.is_empty());
                 let token = token.map(Text::from);
                 let request: ServiceRequest =
-                    from_value(one_list_of_checks(value), Unknown::Refuse).map_err(|error| wrong(error.detail()))?;
+                    from_value(loose::service(value), Unknown::Refuse).map_err(|error| wrong(error.detail()))?;
                 service_row(request.clone(), token.clone(), &node).map_err(wrong)?;
                 self.services.push((request, token));
             }
         }
         for key in ["check", "checks"] {
-            for (place, value) in remove(tree, key).into_iter().enumerate() {
+            for (place, value) in remove(tree, key).into_iter().enumerate().filter(|(_, value)| !loose::is_empty(value))
+            {
                 let wrong = |reason: String| format!("{key}.{place}: {reason}");
                 let request: CheckRequest =
-                    from_value(value, Unknown::Refuse).map_err(|error| wrong(error.detail()))?;
+                    from_value(loose::check(value), Unknown::Refuse).map_err(|error| wrong(error.detail()))?;
                 node_check(request.clone(), &node).map_err(wrong)?;
                 self.checks.push(request);
             }
@@ -69,17 +72,26 @@ impl Definitions {
         services.chain(checks).collect()
     }
 
-    /// Checks the definitions against each other and the settings: duplicate ids, and scripts where they are disabled.
+    /// Keeps the last of the services with one id, as Consul does. Returns a warning for each other one.
+    pub(super) fn drop_replaced(&mut self) -> Vec<String> {
+        let (mut seen, mut warnings) = (std::collections::BTreeSet::new(), Vec::new());
+        self.services.reverse();
+        self.services.retain(|(service, _)| {
+            let id = if service.id.is_empty() { &service.name } else { &service.id };
+            let is_last = seen.insert(id.clone());
+            warnings.extend(
+                (!is_last).then(|| format!("services: two definitions have the id {id:?}; the last one applies")),
+            );
+            is_last
+        });
+        self.services.reverse();
+        warnings
+    }
+
+    /// Finds a script check where scripts are disabled.
     pub(super) fn contradiction(&self, scripts: bool) -> Option<String> {
-        let mut seen = std::collections::BTreeSet::new();
-        let services = || self.services.iter().map(|(service, _)| service);
-        let ids = services().map(|service| if service.id.is_empty() { &service.name } else { &service.id });
-        for id in ids {
-            if !seen.insert(id) {
-                return Some(format!("two definitions have the id {id:?}"));
-            }
-        }
-        let of_services = services().flat_map(|service| service.check.iter().chain(&service.checks));
+        let services = self.services.iter().map(|(service, _)| service);
+        let of_services = services.flat_map(|service| service.check.iter().chain(&service.checks));
         let script = of_services.chain(&self.checks).find(|check| !check.args.is_empty());
         script.filter(|_| !scripts).map(|check| {
             let program = &check.args[0];

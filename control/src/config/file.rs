@@ -11,14 +11,15 @@ use serde_json::Value;
 use super::dns::DnsConfig;
 use super::schema::keys;
 use super::sections::{
-    AclKeys, AddressKeys, AutopilotKeys, ConnectKeys, EntryKeys, HttpKeys, LimitKeys, PerformanceKeys, PortKeys,
-    SocketKeys, TelemetryKeys, TlsKeys, UiKeys,
+    AclKeys, AddressKeys, AutoEncryptKeys, AutopilotKeys, ConnectKeys, EntryKeys, HttpKeys, LimitKeys, PerformanceKeys,
+    PortKeys, RETIRED, SocketKeys, TelemetryKeys, TlsKeys, UiKeys,
 };
 
 const ONE_DATACENTER: &str = "only one datacenter is supported";
 const OWN_LOG: &str = "it tunes Consul's log store, which is not used";
 const OWN_GOSSIP: &str = "gossip timing cannot be changed";
 const COMMERCIAL: &str = "a feature of Consul Enterprise";
+const INTERNAL: &str = "it tunes internals of Consul";
 const OWN_BUILD: &str = "the binary states its own version";
 const NO_CALL_HOME: &str = "no data is reported to any service";
 
@@ -49,12 +50,20 @@ keys! {
         pub(super) bind_addr: Option<String>,
         /// The address by which other nodes reach this one. Default: `bind_addr`, or an address of the host.
         pub(super) advertise_addr: Option<String>,
+        /// The tagged address `lan_ipv4` of this node.
+        pub(super) advertise_addr_ipv4: Option<String>,
+        /// The tagged address `lan_ipv6` of this node.
+        pub(super) advertise_addr_ipv6: Option<String>,
+        /// Further tagged addresses of this node.
+        pub(super) tagged_addresses: BTreeMap<String, String>,
         /// The tagged address `wan` of this node. Default: the advertised address.
         pub(super) advertise_addr_wan: Option<String>,
         /// The addresses of HTTP, DNS and gRPC, separated by spaces. Default: `"127.0.0.1"`.
         pub(super) client_addr: Option<String>,
         /// The address of the gossip port. Default: as `bind_addr`.
         pub(super) serf_lan: Option<String>,
+        /// The networks from which gossip is accepted. Default: all.
+        pub(super) serf_lan_allowed_cidrs: Vec<String>,
         /// Addresses that replace `client_addr` for one interface.
         pub(super) addresses: AddressKeys,
         /// The ports. 0 picks a free one, and -1 turns a port for clients off.
@@ -77,6 +86,12 @@ keys! {
         pub(super) log_rotate_duration: Option<GoDuration>,
         /// The number of rotated files to keep; 0 keeps all, -1 none. Default: `0`.
         pub(super) log_rotate_max_files: Option<i64>,
+        /// Also sends the log to syslog. Default: `false`.
+        pub(super) enable_syslog: Option<bool>,
+        /// The facility of those messages. Default: `"LOCAL0"`.
+        pub(super) syslog_facility: Option<String>,
+        /// The datagram socket of the syslog daemon. Default: `"/dev/log"`.
+        pub(super) syslog_socket: Option<PathBuf>,
         // DNS.
         /// The addresses of DNS servers for names outside the domain.
         pub(super) recursors: Vec<String>,
@@ -92,6 +107,8 @@ keys! {
         pub(super) enable_script_checks: Option<bool>,
         /// Allows checks that run a program, only from configuration files. Default: `false`.
         pub(super) enable_local_script_checks: Option<bool>,
+        /// Checks also trust the CAs of `tls.internal_rpc`, and present its certificate. Default: `false`.
+        pub(super) enable_agent_tls_for_checks: Option<bool>,
         /// Refuses the commands of `callboard exec`. Default: `true`.
         pub(super) disable_remote_exec: Option<bool>,
         /// How long a new output of a check with the same status may wait to be written. Default: `"5m"`.
@@ -158,6 +175,8 @@ keys! {
         pub(super) acl: AclKeys,
         /// Certificates, for all interfaces or for each.
         pub(super) tls: TlsKeys,
+        /// [Certificates of client agents](node-ports.md#certificates-from-the-servers) that the servers issue.
+        pub(super) auto_encrypt: AutoEncryptKeys,
         /// An older name of `tls.defaults.ca_file`.
         pub(super) ca_file: Option<PathBuf>,
         /// An older name of `tls.defaults.ca_path`.
@@ -201,31 +220,42 @@ keys! {
         pub(super) auto_reload_config: Option<bool>,
     }
     unneeded {
+        acl_disabled_ttl: RETIRED,
+        acl_enforce_version_8: RETIRED,
         ae_interval: "the agent compares its services with the registry by itself",
-        advertise_addr_ipv4: "set advertise_addr",
-        advertise_addr_ipv6: "set advertise_addr",
         advertise_addr_wan_ipv4: "set advertise_addr_wan",
         advertise_addr_wan_ipv6: "set advertise_addr_wan",
         advertise_reconnect_timeout: "reconnect_timeout applies to all nodes",
+        atlas_acl_token: RETIRED,
+        atlas_endpoint: RETIRED,
+        atlas_infrastructure: RETIRED,
+        atlas_join: RETIRED,
+        atlas_token: RETIRED,
         audit: COMMERCIAL,
         auto_config: "certificates and tokens are configured in files",
-        auto_encrypt: "certificates are configured in files",
         build_date: OWN_BUILD,
         cache: "every read is served from this node's copy of the registry",
+        check_deregister_interval_min: INTERNAL,
+        check_reap_interval: INTERNAL,
         cloud: NO_CALL_HOME,
+        consul: INTERNAL,
         disable_anonymous_signature: NO_CALL_HOME,
         disable_host_node_id: "the node id is always random",
+        disable_kv_key_validation: "the rules for keys cannot be changed",
         disable_update_check: NO_CALL_HOME,
         discovery_max_stale: "clients choose the consistency of each read",
         enable_acl_replication: ONE_DATACENTER,
-        enable_agent_tls_for_checks: "checks use the certificates of their own definition",
         enable_central_service_config: "config entries are always served",
         enable_debug: "no profiling endpoints are served",
-        enable_syslog: "the log goes to standard error, from where the service manager takes it",
+        enable_xds_load_balancing: INTERNAL,
         experiments: "there are no experiments",
         gossip_lan: OWN_GOSSIP,
         gossip_wan: ONE_DATACENTER,
         license_path: COMMERCIAL,
+        license_poll_base_time: COMMERCIAL,
+        license_poll_max_time: COMMERCIAL,
+        license_update_base_time: COMMERCIAL,
+        license_update_max_time: COMMERCIAL,
         locality: COMMERCIAL,
         partition: COMMERCIAL,
         peering: ONE_DATACENTER,
@@ -234,6 +264,7 @@ keys! {
         protocol: "there is only one protocol version",
         raft_boltdb: OWN_LOG,
         raft_logstore: OWN_LOG,
+        raft_prevote_disabled: OWN_LOG,
         raft_protocol: OWN_LOG,
         raft_snapshot_interval: OWN_LOG,
         raft_snapshot_threshold: OWN_LOG,
@@ -247,8 +278,9 @@ keys! {
         revision: OWN_BUILD,
         rpc: "blocking queries always use change notifications",
         segment: COMMERCIAL,
+        segment_limit: COMMERCIAL,
+        segment_name_limit: COMMERCIAL,
         segments: COMMERCIAL,
-        serf_lan_allowed_cidrs: "set encrypt to protect gossip",
         serf_wan: ONE_DATACENTER,
         serf_wan_allowed_cidrs: ONE_DATACENTER,
         server_rejoin_age_max: "a server can rejoin after any time",
@@ -256,7 +288,6 @@ keys! {
         start_join_wan: ONE_DATACENTER,
         sync_coordinate_interval_min: OWN_GOSSIP,
         sync_coordinate_rate_target: OWN_GOSSIP,
-        syslog_facility: "the log goes to standard error, from where the service manager takes it",
         tls_cipher_suites: "only strong cipher suites are offered",
         tls_prefer_server_cipher_suites: "only strong cipher suites are offered",
         ui_content_path: "the console is served under /ui/",

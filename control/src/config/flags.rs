@@ -202,8 +202,8 @@ pub struct UnneededFlags {
     /// Ignored: the node id is always random
     #[arg(long = "disable-host-node-id", num_args = 0..=1, require_equals = true, default_missing_value = "true", hide = true)]
     disable_host_node_id: Option<bool>,
-    /// Ignored: the log goes to standard error
-    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", hide = true)]
+    /// Also send the log to syslog
+    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
     syslog: Option<bool>,
     /// Ignored: the console is built in
     #[arg(long = "ui-dir", hide = true)]

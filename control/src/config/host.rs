@@ -68,7 +68,10 @@ impl Host {
     }
 
     pub(super) fn of(&self, name: &str) -> Vec<IpAddr> {
-        let mut found: Vec<IpAddr> = self.interfaces.iter().filter(|row| row.0 == name).map(|row| row.1).collect();
+        // A name that no interface has is a regular expression.
+        let pattern = regex::Regex::new(name).ok().filter(|_| self.interfaces.iter().all(|row| row.0 != name));
+        let fits = |own: &str| pattern.as_ref().map_or(own == name, |pattern| pattern.is_match(own));
+        let mut found: Vec<IpAddr> = self.interfaces.iter().filter(|row| fits(&row.0)).map(|row| row.1).collect();
         found.sort_by_key(IpAddr::is_ipv6);
         found
     }

@@ -20,9 +20,9 @@ const NODE_CONNECTIONS_DEFAULT: usize = 1024;
 /// The default limit for request headers, in bytes.
 const HEADERS_DEFAULT: usize = 400 * 1024;
 /// The largest accepted limit for a value or a transaction, in bytes: a command must fit into one log entry.
-const BODY_MAX: u64 = 2 * 1024 * 1024;
+pub(super) const BODY_MAX: u64 = 2 * 1024 * 1024;
 /// The largest accepted limit for request headers, in bytes.
-const HEADERS_MAX: u64 = 4 * 1024 * 1024;
+pub(super) const HEADERS_MAX: u64 = 4 * 1024 * 1024;
 /// The largest accepted quota, in bytes: a snapshot of twice the quota must be restorable.
 const QUOTA_MAX: u64 = RESTORE_MAX / 2;
 /// The largest accepted limit for the wait of a blocking query.

@@ -15,6 +15,19 @@ pub struct LogSettings {
     pub json: bool,
     /// A file that the log is written to, in addition to standard error.
     pub file: Option<LogFile>,
+    /// The syslog daemon that also gets the log.
+    pub syslog: Option<SyslogSettings>,
+}
+
+/// Messages to syslog.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SyslogSettings {
+    /// The datagram socket of the daemon.
+    pub socket: PathBuf,
+    /// The number of the facility (RFC 3164, section 4.1.1).
+    pub facility: u8,
+    /// The name of the program.
+    pub tag: &'static str,
 }
 
 /// The log file and its rotation.
@@ -31,7 +44,12 @@ pub struct LogFile {
 }
 
 impl LogSettings {
-    pub(super) fn resolve(file: &FileConfig, dev: bool, as_consul: bool) -> Result<LogSettings, ConfigError> {
+    pub(super) fn resolve(
+        file: &FileConfig,
+        dev: bool,
+        as_consul: bool,
+        warnings: &mut Vec<String>,
+    ) -> Result<LogSettings, ConfigError> {
         let default = if dev { "debug" } else { "info" };
         let level = file.log_level.as_deref().unwrap_or(default);
         let log_file = match &file.log_file {
@@ -62,8 +80,22 @@ impl LogSettings {
             })?,
             json: file.log_json.unwrap_or(false),
             file: log_file,
+            syslog: file.enable_syslog.unwrap_or(false).then(|| SyslogSettings {
+                socket: file.syslog_socket.clone().unwrap_or_else(|| "/dev/log".into()),
+                facility: facility(file.syslog_facility.as_deref().unwrap_or("local0"), warnings),
+                tag: if as_consul { "consul" } else { "callboard" },
+            }),
         })
     }
+}
+
+fn facility(name: &str, warnings: &mut Vec<String>) -> u8 {
+    const LOCAL0: u8 = 16;
+    let system = "kern user mail daemon auth syslog lpr news uucp cron authpriv ftp".split(' ').zip(0..);
+    let local = "local0 local1 local2 local3 local4 local5 local6 local7".split(' ').zip(LOCAL0..);
+    let found = system.chain(local).find(|(known, _)| known.eq_ignore_ascii_case(name));
+    warnings.extend(found.is_none().then(|| format!("syslog_facility: {name:?} is unknown; LOCAL0 applies")));
+    found.map_or(LOCAL0, |(_, number)| number)
 }
 
 /// Parses a log level in Consul's spelling.

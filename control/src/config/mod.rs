@@ -6,6 +6,8 @@
 //! command line use this module.
 
 mod acl;
+mod adjust;
+mod auto_encrypt;
 mod cluster;
 mod connect;
 mod definitions;
@@ -38,6 +40,7 @@ mod tls;
 mod watches;
 
 pub use acl::AclConfig;
+pub use auto_encrypt::AutoEncryptSettings;
 pub use cluster::ClusterSettings;
 pub use connect::{CaConfig, ConnectSettings};
 pub use definitions::Definitions;
@@ -45,7 +48,7 @@ pub use dns::{DnsConfig, SoaConfig};
 pub use error::{ConfigError, Origin};
 pub use flags::AgentFlags;
 pub use limits::{HttpSettings, LimitSettings, QuerySettings, RateMode, RequestRates};
-pub use log::{LogFile, LogSettings, parse_level};
+pub use log::{LogFile, LogSettings, SyslogSettings, parse_level};
 pub use net::{Address, NetSettings, PortRange, SocketRights};
 pub use settings::Config;
 pub use telemetry::TelemetrySettings;

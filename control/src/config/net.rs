@@ -3,9 +3,13 @@
 //! A value may contain several addresses, templates that refer to the host's interfaces ([`super::template`]), and for
 //! HTTP the path of a Unix socket.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
+
+use ipnet::IpNet;
+use nix::unistd::{Group, User};
 
 use super::error::{ConfigError, invalid};
 use super::file::FileConfig;
@@ -87,6 +91,10 @@ pub struct NetSettings {
     pub sidecar_ports: PortRange,
     /// Owner and permissions of the Unix sockets.
     pub sockets: SocketRights,
+    /// Further tagged addresses of this node.
+    pub tagged: BTreeMap<String, String>,
+    /// The networks from which gossip is accepted; empty allows all.
+    pub gossip_from: Vec<IpNet>,
 }
 
 impl NetSettings {
@@ -120,7 +128,12 @@ impl NetSettings {
             serve(name, own, port)?.into_iter().map(only_ips).collect::<Result<Vec<SocketAddr>, ConfigError>>()
         };
         let grpc = port("ports.grpc", ports.grpc, dev.then_some(8502))?;
-        Ok(NetSettings {
+        let network = |text: &String| {
+            text.trim()
+                .parse()
+                .map_err(|_| invalid("serf_lan_allowed_cidrs", format!("{text:?} is not a network such as 10.0.0.0/8")))
+        };
+        let net = NetSettings {
             bind,
             bind_gossip: one("serf_lan", file.serf_lan.as_deref(), bind, host)?,
             advertise,
@@ -136,15 +149,73 @@ impl NetSettings {
             serf_wan_port: port("ports.serf_wan", ports.serf_wan, Some(8302))?.unwrap_or(0),
             sidecar_ports: range("sidecar", ports.sidecar_min_port, ports.sidecar_max_port, 21000, 21255)?,
             sockets: rights(&file.unix_sockets)?,
-        })
+            tagged: tagged(file, host)?,
+            gossip_from: file.serf_lan_allowed_cidrs.iter().map(network).collect::<Result<_, _>>()?,
+        };
+        net.check_sockets()?;
+        Ok(net)
     }
+
+    /// Refuses sockets that no host can bind.
+    fn check_sockets(&self) -> Result<(), ConfigError> {
+        let mut tcp = vec![
+            ("server", SocketAddr::new(self.bind, self.server_port)),
+            ("serf_lan", SocketAddr::new(self.bind_gossip, self.serf_port)),
+        ];
+        tcp.extend(self.dns.iter().map(|address| ("dns", *address)));
+        for (name, address) in self.http.iter().map(|it| ("http", it)).chain(self.https.iter().map(|it| ("https", it)))
+        {
+            match address {
+                Address::Ip(address) => tcp.push((name, *address)),
+                Address::Unix(_) if name == "https" => {
+                    return Err(invalid(
+                        "addresses.https",
+                        "HTTPS needs a TCP address; only HTTP can use a Unix socket",
+                    ));
+                }
+                Address::Unix(path) => {
+                    std::os::unix::net::SocketAddr::from_pathname(path)
+                        .map_err(|error| invalid("addresses.http", error.to_string()))?;
+                }
+            }
+        }
+        tcp.retain(|(_, address)| address.port() != 0);
+        let covers = |one: &SocketAddr, other: &SocketAddr| {
+            one == other
+                || (one.port() == other.port() && one.ip().is_unspecified() && one.is_ipv4() == other.is_ipv4())
+        };
+        for (place, (name, address)) in tcp.iter().enumerate() {
+            if let Some((first, at)) = tcp[..place].iter().find(|(_, at)| covers(at, address) || covers(address, at)) {
+                return Err(invalid(
+                    &format!("ports.{name}"),
+                    format!("{address} collides with ports.{first} at {at}"),
+                ));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn tagged(file: &FileConfig, host: &Host) -> Result<BTreeMap<String, String>, ConfigError> {
+    let mut tagged = BTreeMap::new();
+    // As with Consul, the advertised addresses decide these two.
+    for (tag, text) in file.tagged_addresses.iter().filter(|(tag, _)| !matches!(tag.as_str(), "lan" | "wan")) {
+        tagged.insert(tag.clone(), template::expand(text, host).map_err(|reason| invalid("tagged_addresses", reason))?);
+    }
+    for (family, text) in [("ipv4", &file.advertise_addr_ipv4), ("ipv6", &file.advertise_addr_ipv6)] {
+        let (key, Some(text)) = (format!("advertise_addr_{family}"), text) else { continue };
+        let ip = ips(&key, text, host)?.into_iter().find(|ip| ip.is_ipv4() == (family == "ipv4"));
+        let ip = ip.ok_or_else(|| invalid(&key, format!("{text:?} is not an address of that family")))?;
+        tagged.insert(format!("lan_{family}"), ip.to_string());
+    }
+    Ok(tagged)
 }
 
 /// A port that can be disabled.
 fn port(key: &str, given: Option<i64>, default: Option<u16>) -> Result<Option<u16>, ConfigError> {
     match given {
         None => Ok(default),
-        Some(-1) => Ok(None),
+        Some(..0) => Ok(None),
         Some(port) => {
             u16::try_from(port).map(Some).map_err(|_| invalid(key, format!("{port} is not -1 (off) or 0 to 65535")))
         }
@@ -218,12 +289,12 @@ fn addresses(key: &str, text: &str, port: u16, host: &Host) -> Result<Vec<Addres
 }
 
 fn rights(keys: &SocketKeys) -> Result<SocketRights, ConfigError> {
-    let number = |key: &str, given: &Option<String>| match given.as_deref() {
-        None | Some("") => Ok(None),
-        Some(text) => text
-            .parse()
-            .map(Some)
-            .map_err(|_| invalid(key, format!("{text:?} is not a numeric id, as the command `id` prints it"))),
+    let number = |key: &str, given: &Option<String>, find: fn(&str) -> nix::Result<Option<u32>>| {
+        let Some(text) = given.as_deref().filter(|text| !text.is_empty()) else { return Ok(None) };
+        match text.parse().map(Some).or_else(|_| find(text)) {
+            Ok(None) => Err(invalid(key, format!("{text:?} is neither a name on this host nor a numeric id"))),
+            found => found.map_err(|error| invalid(key, format!("looking up {text:?}: {error}"))),
+        }
     };
     let mode = match keys.mode.as_deref() {
         None | Some("") => None,
@@ -238,8 +309,10 @@ fn rights(keys: &SocketKeys) -> Result<SocketRights, ConfigError> {
         },
     };
     Ok(SocketRights {
-        user: number("unix_sockets.user", &keys.user)?,
-        group: number("unix_sockets.group", &keys.group)?,
+        user: number("unix_sockets.user", &keys.user, |name| Ok(User::from_name(name)?.map(|user| user.uid.as_raw())))?,
+        group: number("unix_sockets.group", &keys.group, |name| {
+            Ok(Group::from_name(name)?.map(|group| group.gid.as_raw()))
+        })?,
         mode,
     })
 }

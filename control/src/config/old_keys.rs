@@ -5,7 +5,7 @@ use serde_json::{Map, Value, json};
 use super::merge::merge;
 
 /// The old key, and the path of the present one.
-const MOVED: [(&str, &str); 17] = [
+const MOVED: [(&str, &str); 19] = [
     ("acl_agent_master_token", "acl.tokens.agent_recovery"),
     ("acl_agent_token", "acl.tokens.agent"),
     ("acl_datacenter", "primary_datacenter"),
@@ -16,6 +16,8 @@ const MOVED: [(&str, &str); 17] = [
     ("acl_replication_token", "acl.tokens.replication"),
     ("acl_token", "acl.tokens.default"),
     ("acl_ttl", "acl.token_ttl"),
+    ("dogstatsd_addr", "telemetry.dogstatsd_addr"),
+    ("dogstatsd_tags", "telemetry.dogstatsd_tags"),
     ("http_api_response_headers", "http_config.response_headers"),
     ("recursor", "recursors"),
     ("serf_lan_bind", "serf_lan"),
@@ -29,12 +31,14 @@ const MOVED: [(&str, &str); 17] = [
 pub(super) fn take(tree: &mut Value) -> (Value, Vec<String>) {
     let (mut present, mut warnings) = (Value::Object(Map::new()), Vec::new());
     let Some(keys) = tree.as_object_mut() else { return (present, warnings) };
+    // The table of keys cannot have a name with a dot.
+    let telemetry = keys.get_mut("telemetry").and_then(Value::as_object_mut);
+    if telemetry.and_then(|keys| keys.remove("disable_compat_1.9")).is_some() {
+        warnings.push("telemetry.disable_compat_1.9 is a retired key; remove it".to_owned());
+    }
     for (old, path) in MOVED {
         let Some(spelt) = keys.keys().find(|key| key.eq_ignore_ascii_case(old)).cloned() else { continue };
-        let Some(mut value) = keys.remove(&spelt) else { continue };
-        if old == "recursor" && value.is_string() {
-            value = json!([value]);
-        }
+        let Some(value) = keys.remove(&spelt) else { continue };
         let mut warning = format!("{old} is an old key; use {path}");
         if old == "acl_datacenter" {
             // In those versions of Consul, this key also enabled access control.

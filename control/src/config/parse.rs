@@ -17,10 +17,10 @@ pub(super) fn fallback(key: &str, text: Option<&str>) -> Result<Option<Fallback>
     }
 }
 
-/// A duration greater than zero.
+/// A duration greater than zero; zero stands for the default.
 pub(super) fn positive(key: &str, given: Option<GoDuration>, default: Duration) -> Result<Duration, ConfigError> {
     match given {
-        None => Ok(default),
-        Some(given) => given.positive().ok_or_else(|| invalid(key, "must be greater than 0")),
+        None | Some(GoDuration(0)) => Ok(default),
+        Some(given) => given.positive().ok_or_else(|| invalid(key, "must not be negative")),
     }
 }

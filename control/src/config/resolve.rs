@@ -3,7 +3,6 @@
 //! Pure except for reading files: the host and the environment are arguments.
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use callboard_proto::api::session::{TTL_MAX, TTL_MIN};
@@ -12,6 +11,8 @@ use callboard_proto::definition::OUTPUT_MAX;
 use callboard_proto::duration::GoDuration;
 use callboard_proto::{NodeName, api};
 
+use super::adjust;
+use super::auto_encrypt::AutoEncryptSettings;
 use super::environment::Environment;
 use super::error::{ConfigError, Origin, invalid};
 use super::file::FileConfig;
@@ -50,10 +51,19 @@ pub(super) fn gather(flags: &AgentFlags, environment: &Environment) -> Result<So
 /// Validates the merged settings and applies defaults.
 pub(super) fn resolve(flags: &AgentFlags, sources: Sources, host: &Host) -> Result<Config, ConfigError> {
     let dev = flags.is_dev();
-    let Settled { mut file, unneeded, definitions, mut warnings } = sources.finish()?;
+    let Settled { mut file, unneeded, mut definitions, mut warnings } = sources.finish()?;
     let watches = super::watches::resolve(&file.watches, &mut warnings);
     warnings.extend(without_cloud_join(&mut file)?);
-    warnings.extend(TlsSettings::without_certificate(&mut file));
+    warnings.extend(definitions.drop_replaced());
+    adjust::adjust(&mut file, host, &mut warnings);
+    let mut tls = TlsSettings::resolve(&file)?;
+    let auto_encrypt = AutoEncryptSettings::resolve(&file, &tls, dev, &mut warnings);
+    if auto_encrypt.requests {
+        // The request for a certificate carries the agent's token.
+        tls.internal_rpc.verify_outgoing = true;
+    } else {
+        warnings.extend(TlsSettings::without_certificate(&mut file));
+    }
     let connect = ConnectSettings::resolve(&file)?;
     warnings.extend(connect.warning());
     let data_dir = file.data_dir.clone().filter(|path| !path.as_os_str().is_empty());
@@ -85,7 +95,9 @@ pub(super) fn resolve(flags: &AgentFlags, sources: Sources, host: &Host) -> Resu
     let domains = domains.map(|domain| domain.trim_matches('.')).filter(|domain| !domain.is_empty());
     let own_names: Vec<String> =
         host.names().chain([node_name.clone()]).chain(domains.map(|domain| format!("*.{domain}"))).collect();
-    let recursors = file.recursors.iter().filter(|text| !text.trim().is_empty());
+    let (unsupported, unneeded): (Vec<_>, Vec<_>) = unneeded.iter().partition(|(key, _)| adjust::is_unsupported(key));
+    warnings
+        .extend(unsupported.iter().map(|(key, reason)| format!("{key} is not supported and has no effect: {reason}")));
     let notes = unneeded.iter().map(|(key, reason)| format!("{key}: {reason}")).collect();
     Ok(Config {
         dev,
@@ -102,8 +114,8 @@ pub(super) fn resolve(flags: &AgentFlags, sources: Sources, host: &Host) -> Resu
         net: NetSettings::resolve(&file, dev, host)?,
         data_dir,
         pid_file: file.pid_file.clone().filter(|path| !path.as_os_str().is_empty()),
-        log: LogSettings::resolve(&file, dev, flags.as_consul)?,
-        recursors: recursors.map(|text| recursor(text.trim())).collect::<Result<_, _>>()?,
+        log: LogSettings::resolve(&file, dev, flags.as_consul, &mut warnings)?,
+        recursors: adjust::recursors(&file.recursors, &mut warnings),
         recursors_at_random: match file.dns_config.recursor_strategy.as_deref() {
             None | Some("sequential" | "") => false,
             Some("random") => true,
@@ -136,7 +148,8 @@ pub(super) fn resolve(flags: &AgentFlags, sources: Sources, host: &Host) -> Resu
         definitions,
         watches,
         cluster: ClusterSettings::resolve(&file, dev)?,
-        tls: TlsSettings::resolve(&file)?,
+        tls,
+        auto_encrypt,
         connect,
         limits: LimitSettings::resolve(&file)?,
         http: HttpSettings::resolve(&file, &own_names)?,
@@ -187,13 +200,6 @@ fn node_id(text: Option<&str>) -> Result<Option<String>, ConfigError> {
 
 fn node_meta(pairs: &BTreeMap<String, String>) -> Result<callboard_proto::text::Meta, ConfigError> {
     api::valid::validate_meta("Node Meta", pairs).map_err(|error| invalid("node_meta", error.0))
-}
-
-fn recursor(text: &str) -> Result<SocketAddr, ConfigError> {
-    let with_port = text.parse::<SocketAddr>();
-    with_port
-        .or_else(|_| text.parse::<IpAddr>().map(|ip| SocketAddr::new(ip, 53)))
-        .map_err(|_| invalid("recursors", format!("{text:?} is not an IP address, with or without a port")))
 }
 
 /// The config entries that are created in a new cluster.

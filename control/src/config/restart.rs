@@ -37,6 +37,8 @@ impl Config {
                     || self.acl.initial_management != later.acl.initial_management,
             ),
             ("tls", self.tls != later.tls),
+            ("auto_encrypt", self.auto_encrypt != later.auto_encrypt),
+            ("enable_syslog, syslog_facility", self.log.syslog != later.log.syslog),
             ("connect", self.connect != later.connect),
             ("telemetry", self.telemetry != later.telemetry),
             ("ui_config", self.console != later.console),

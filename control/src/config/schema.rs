@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use callboard_proto::api::loose;
 use callboard_proto::duration::GoDuration;
 use serde_json::{Map, Value};
 
@@ -145,14 +146,26 @@ struct Walk<'a> {
 impl Walk<'_> {
     /// Normalizes a value; `None` if it sets nothing.
     fn value(&mut self, value: Value, shape: &'static Shape, path: &str) -> Result<Option<Value>, KeyError> {
-        if value.is_null() {
+        if value.is_null() || (value == "" && !matches!(shape, Shape::Text)) {
             return Ok(None);
         }
         if let Shape::Unneeded(reason) = shape {
             self.unneeded.insert(path.to_owned(), reason);
             return Ok(None);
         }
-        let fits = match (shape, value) {
+        let converted = match shape {
+            // A limit of -1 means what 0 means: no limit, or the default.
+            Shape::Count => {
+                loose::number(&value).map(|number| if number == -1 && is_limit(path) { 0.into() } else { number })
+            }
+            Shape::Whole | Shape::Small | Shape::Decimal => loose::number(&value),
+            Shape::Flag => loose::flag(&value),
+            Shape::Duration if value == 0 => Some("0s".into()),
+            // A number does not show whether it was written in octal.
+            Shape::Text if path != "unix_sockets.mode" => loose::text(&value),
+            _ => None,
+        };
+        let fits = match (shape, converted.unwrap_or(value)) {
             (Shape::Any, value) => value,
             (Shape::Text, value @ Value::String(_)) | (Shape::Flag, value @ Value::Bool(_)) => value,
             (Shape::Whole, Value::Number(number)) if number.is_i64() || number.is_u64() => Value::Number(number),
@@ -163,8 +176,10 @@ impl Walk<'_> {
             (Shape::Decimal, value @ Value::Number(_)) => value,
             (Shape::Duration, Value::String(text)) if GoDuration::parse(&text).is_ok() => Value::String(text),
             (Shape::List(each), Value::Array(items)) => Value::Array(self.items(items, each, path)?),
-            // A single block stands for a list of one.
-            (Shape::List(each), item @ Value::Object(_)) => Value::Array(self.items(vec![item], each, path)?),
+            // A single block or text stands for a list of one.
+            (Shape::List(each), item @ (Value::Object(_) | Value::String(_))) => {
+                Value::Array(self.items(vec![item], each, path)?)
+            }
             (Shape::Map(_) | Shape::Table(_), Value::Array(blocks)) if blocks.iter().all(Value::is_object) => {
                 // Repeated blocks are merged.
                 let mut joined = Value::Object(Map::new());
@@ -249,6 +264,10 @@ fn describe(value: &Value) -> String {
         Value::Array(_) => "a list".to_owned(),
         Value::Object(_) => "an object".to_owned(),
     }
+}
+
+fn is_limit(path: &str) -> bool {
+    path.starts_with("limits.") || ["_max", "_bytes", "a_record_limit"].iter().any(|end| path.ends_with(end))
 }
 
 fn below(path: &str, name: &str) -> String {

@@ -10,6 +10,7 @@ use serde_json::Value;
 
 use super::schema::keys;
 
+pub(super) const RETIRED: &str = "Consul has retired it";
 const CACHE: &str = "permissions are read from this node's copy of the registry and are never cached for a time";
 
 keys! {
@@ -30,6 +31,7 @@ keys! {
         pub(super) tokens: TokenKeys,
     }
     unneeded {
+        disabled_ttl: RETIRED,
         token_ttl: CACHE,
         policy_ttl: CACHE,
         role_ttl: CACHE,
@@ -92,6 +94,7 @@ keys! {
         pub(super) rpc_hold_timeout: Option<GoDuration>,
     }
     unneeded {
+        enable_xds_load_balancing: "xDS streams stay at the server that accepted them",
         leave_drain_time: "a leaving node stops as soon as the cluster knows and open requests have completed",
         grpc_keepalive_interval: "gRPC connections are checked every 30s",
         grpc_keepalive_timeout: "gRPC connections are checked every 30s",
@@ -109,6 +112,8 @@ keys! {
     }
     unneeded {
         enable_mesh_gateway_wan_federation: "only one datacenter is supported",
+        proxy: RETIRED,
+        proxy_defaults: RETIRED,
         enable_serverless_plugin: "a feature of Consul Enterprise",
         virtual_ip_cidr_v4: "virtual addresses are taken from 240.0.0.0/4",
         virtual_ip_cidr_v6: "virtual addresses are taken from 240.0.0.0/4",
@@ -193,6 +198,10 @@ keys! {
         pub(super) max_header_bytes: Option<u64>,
     }
     unneeded {
+        idle_timeout: "the timeout cannot be changed",
+        read_header_timeout: "the timeout cannot be changed",
+        read_timeout: "the timeout cannot be changed",
+        write_timeout: "the timeout cannot be changed",
         use_cache: "every read is served from this node's copy of the registry",
     }
 }
@@ -238,6 +247,9 @@ keys! {
         pub(super) grpc_tls: Option<i64>,
     }
     unneeded {
+        proxy_min_port: RETIRED,
+        proxy_max_port: RETIRED,
+        rpc: RETIRED,
         expose_min_port: NO_EXPOSE,
         expose_max_port: NO_EXPOSE,
     }
@@ -245,9 +257,9 @@ keys! {
 
 keys! {
     pub(super) struct SocketKeys {
-        /// The numeric id of the owner.
+        /// The name or id of the owner.
         pub(super) user: Option<String>,
-        /// The numeric id of the group.
+        /// The name or id of the group.
         pub(super) group: Option<String>,
         /// The permissions in octal, such as `"0660"`.
         pub(super) mode: Option<String>,
@@ -305,9 +317,8 @@ keys! {
         pub(super) internal_rpc: InterfaceKeys,
         /// The keys of `defaults`, for `ports.grpc_tls` only.
         pub(super) grpc: InterfaceKeys,
-    }
-    unneeded {
-        enable_agent_tls_for_checks: "checks use the certificates of their own definition",
+        /// Another place for `enable_agent_tls_for_checks`.
+        pub(super) enable_agent_tls_for_checks: Option<bool>,
     }
 }
 
@@ -331,9 +342,23 @@ keys! {
         pub(super) verify_server_hostname: Option<bool>,
         /// Another name to require from servers.
         pub(super) server_name: Option<String>,
+        /// Serves `ports.grpc_tls` with the certificate of `auto_encrypt`. Default: `false`.
+        pub(super) use_auto_cert: Option<bool>,
     }
     unneeded {
         tls_cipher_suites: "only strong cipher suites are offered",
-        use_auto_cert: "certificates are configured in files",
+    }
+}
+
+keys! {
+    pub(super) struct AutoEncryptKeys {
+        /// On a server: issues certificates to client agents. Default: `false`.
+        pub(super) allow_tls: Option<bool>,
+        /// On a client agent: gets its certificate from the servers. Default: `false`.
+        pub(super) tls: Option<bool>,
+        /// DNS names of that certificate, in addition to `localhost`.
+        pub(super) dns_san: Vec<String>,
+        /// Its addresses, in addition to those of loopback.
+        pub(super) ip_san: Vec<String>,
     }
 }

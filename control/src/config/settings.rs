@@ -8,6 +8,7 @@ use callboard_proto::NodeName;
 use callboard_proto::config_entry::ConfigEntry;
 
 use super::acl::AclConfig;
+use super::auto_encrypt::AutoEncryptSettings;
 use super::cluster::ClusterSettings;
 use super::connect::ConnectSettings;
 use super::definitions::Definitions;
@@ -75,6 +76,8 @@ pub struct Config {
     pub acl: AclConfig,
     /// TLS.
     pub tls: TlsSettings,
+    /// Certificates that servers issue to client agents.
+    pub auto_encrypt: AutoEncryptSettings,
     /// The service mesh.
     pub connect: ConnectSettings,
     /// Limits for clients.

@@ -6,6 +6,7 @@
 use std::path::{Path, PathBuf};
 
 use callboard_node::text::encoding::decode;
+use callboard_proto::api::loose;
 use callboard_proto::{hcl, json};
 use serde_json::Value;
 
@@ -47,14 +48,18 @@ impl Format {
         }
     }
 
-    fn read(self, text: &str) -> Result<Value, String> {
+    fn read(self, text: &str, warning: &mut Option<String>) -> Result<Value, String> {
         match self {
             Format::Json => {
                 hcl::check_json_size(text).map_err(|error| error.to_string())?;
                 serde_json::from_str(text).map_err(|error| json::reason(&error))
             }
             // HCL includes JSON.
-            Format::Hcl => hcl::parse(text).map_err(|error| error.to_string()),
+            Format::Hcl => {
+                let (tree, repeated) = hcl::parse_file(text).map_err(|error| error.to_string())?;
+                *warning = repeated;
+                Ok(tree)
+            }
             Format::Toml if is_dense(text) => Err(format!(
                 "too many values; at most {} separators are accepted, of which {} dots and opening brackets",
                 hcl::VALUES_MAX,
@@ -156,8 +161,10 @@ impl Sources {
         if text.trim().is_empty() {
             return Ok(());
         }
-        match format.read(text) {
+        let mut repeated = None;
+        match format.read(text, &mut repeated) {
             Ok(mut tree) => {
+                self.warnings.extend(repeated.map(|warning| format!("{origin}: {warning}")));
                 drop_zero_fractions(&mut tree);
                 self.tree(origin, tree)
             }
@@ -177,6 +184,7 @@ impl Sources {
             Ok(tree) => tree,
             Err(error) => return Err(ConfigError::Parse { origin, reason: error.to_string() }),
         };
+        self.warnings.extend(loose::mistaken_duration(&tree).map(|warning| format!("{origin}: {warning}")));
         if let Err(reason) = self.definitions.take(&mut tree) {
             return Err(ConfigError::Parse { origin, reason });
         }

@@ -33,7 +33,7 @@ pub(super) fn expand(text: &str, host: &Host) -> Result<String, String> {
             return Err(format!("{text:?} has a template without closing braces"));
         };
         out.push_str(before);
-        let template = template.trim();
+        let template = template.trim_matches('-').trim();
         let found = evaluate(template, host).map_err(|reason| format!("in the template {template:?}: {reason}"))?;
         if found.trim().is_empty() {
             return Err(format!("no address of this host matches the template {template:?}"));

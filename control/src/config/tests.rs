@@ -80,8 +80,7 @@ fn the_invalid_setting_is_named() {
     check("log_level = \"loud\"", "log_level: \"loud\" is invalid");
     check("ports = { http = 70000 }", "ports.http: 70000 is not -1 (off) or 0 to 65535");
     check("ports = { server = -1 }", "ports.server: cannot be disabled");
-    check("ports = { http = \"8500\" }", "-hcl: ports.http: expected an integer, found a string");
-    check("recursors = [\"dns.example\"]", "recursors: \"dns.example\"");
+    check("ports = { http = \"many\" }", "-hcl: ports.http: expected an integer, found a string");
     check("session_ttl_min = 10", "session_ttl_min: expected a duration");
     check("session_ttl_min = \"25h\"", "session_ttl_min: must be at most 24h");
     check("bootstrap = true\nbootstrap_expect = 3", "bootstrap_expect: cannot be given together with bootstrap");
@@ -91,8 +90,8 @@ fn the_invalid_setting_is_named() {
     check("config_entries {\n bootstrap = [{ kind = \"odd\", name = \"x\" }]\n}", "config_entries.bootstrap[0]: ");
     check("acl { default_policy = \"maybe\" }", "acl.default_policy: \"maybe\" is invalid; accepted: allow, deny");
     check("limits { request_limits = { mode = \"x\" } }", "limits.request_limits.mode");
-    check("limits { kv_max_value_size = 99999999999 }", "limits.kv_max_value_size: 99999999999 is too large");
-    check("limits { kv_max_value_size = -1 }", "limits.kv_max_value_size: expected a non-negative integer");
+    check("limits { registry_max_size = 99999999999 }", "limits.registry_max_size: 99999999999 is too large");
+    check("limits { kv_max_value_size = -2 }", "limits.kv_max_value_size: expected a non-negative integer");
     check(
         "http_config { allow_write_http_from = [\"x\"] }",
         "http_config.allow_write_http_from: \"x\" is not a network",
@@ -105,7 +104,7 @@ fn the_invalid_setting_is_named() {
     check("unix_sockets { mode = \"999\" }", "unix_sockets.mode");
     check("node_id = \"x\"", "node_id: \"x\" is not a UUID");
     check("check_output_max_size = 0", "check_output_max_size: is 0");
-    check("service { name = \"\" }", "-hcl: service.0: Missing service name");
+    check("service { port = 1 }", "-hcl: service.0: Missing service name");
     check("services = [{ name = \"a\", prt = 1 }]", "services.0: json: unknown field \"prt\"");
     check("check { name = \"a\" }", "check.0:");
     check(

@@ -53,6 +53,8 @@ pub struct TlsSettings {
     /// The gRPC port with TLS, or what is wrong with its settings. Releases up to 0.3.0 ignored them, so they do not
     /// keep the node from starting.
     pub grpc: Result<TlsInterface, String>,
+    /// Whether health checks use the CAs and the certificate of `internal_rpc`.
+    pub for_checks: bool,
 }
 
 impl TlsSettings {
@@ -69,8 +71,10 @@ impl TlsSettings {
             verify_outgoing: given.verify_outgoing.or(file.verify_outgoing),
             verify_server_hostname: given.verify_server_hostname.or(file.verify_server_hostname),
             server_name: given.server_name.clone().or_else(|| file.server_name.clone()),
+            use_auto_cert: given.use_auto_cert,
         };
         Ok(TlsSettings {
+            for_checks: file.enable_agent_tls_for_checks.or(file.tls.enable_agent_tls_for_checks).unwrap_or(false),
             https: interface("https", &file.tls.https, &defaults, file.verify_incoming_https)?,
             internal_rpc: interface("internal_rpc", &file.tls.internal_rpc, &defaults, file.verify_incoming_rpc)?,
             grpc: interface("grpc", &file.tls.grpc, &defaults, None).map_err(|error| error.to_string()),

@@ -8,7 +8,7 @@ use arc_swap::ArcSwap;
 use callboard_api::HttpLimits;
 use callboard_cluster::Cluster;
 use callboard_cluster::acl::{self, Acl};
-use callboard_cluster::identity::{Identity, node_row, with_meta};
+use callboard_cluster::identity::{Identity, node_row};
 use callboard_cluster::tls::{self, Tls};
 use callboard_node::config_services::ConfigServices;
 use callboard_registry::{Command, NodeUpdate, Registration};
@@ -43,7 +43,7 @@ pub(super) fn reload_identity(reloader: &mut Reloader, identity: Arc<Identity>, 
         Box::pin(async move {
             identity.settings.store(Arc::new(settings::shown(&config)));
             let row = node_row(&identity.node_name, &identity.node_id, identity.advertise, identity.advertise_wan);
-            let row = with_meta(row, &config.node_meta);
+            let row = super::options::configured_row(row, &config);
             if row == identity.node() {
                 return Ok(());
             }

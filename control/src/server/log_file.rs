@@ -1,4 +1,4 @@
-//! Writes the log to standard error, and to a file that is rotated by size and age.
+//! Writes the log to standard error, to syslog, and to a file that is rotated by size and age.
 //!
 //! Each event is one line, without secrets. A rotated file has the seconds since 1970 in its name. The oldest files beyond the configured number are removed.
 
@@ -11,8 +11,10 @@ use std::time::{Instant, SystemTime};
 use callboard_node::text::mask::mask;
 use parking_lot::Mutex;
 use serde_json::Value;
+use tracing::{Level, Metadata};
 use tracing_subscriber::fmt::MakeWriter;
 
+use super::syslog::Syslog;
 use crate::config::LogFile;
 
 /// Writes log lines.
@@ -20,6 +22,9 @@ use crate::config::LogFile;
 pub(crate) struct Writer {
     file: Option<Arc<Mutex<Rotated>>>,
     json: bool,
+    syslog: Option<Arc<Syslog>>,
+    /// The level of the event that is being written.
+    level: Option<Level>,
 }
 
 struct Rotated {
@@ -37,7 +42,12 @@ impl Writer {
         }
         let (file, length) = open(&settings.path)?;
         let rotated = Rotated { settings: settings.clone(), file, length, started: Instant::now() };
-        Ok(Writer { file: Some(Arc::new(Mutex::new(rotated))), json: false })
+        Ok(Writer { file: Some(Arc::new(Mutex::new(rotated))), ..Writer::default() })
+    }
+
+    /// Also writes to syslog.
+    pub(crate) fn with_syslog(self, syslog: Syslog) -> Writer {
+        Writer { syslog: Some(Arc::new(syslog)), ..self }
     }
 
     /// Adds Consul's fields to events, which are JSON.
@@ -58,6 +68,10 @@ impl MakeWriter<'_> for Writer {
     fn make_writer(&self) -> Writer {
         self.clone()
     }
+
+    fn make_writer_for(&self, event: &Metadata<'_>) -> Writer {
+        Writer { level: Some(*event.level()), ..self.clone() }
+    }
 }
 
 impl Write for Writer {
@@ -65,6 +79,9 @@ impl Write for Writer {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let event = String::from_utf8_lossy(bytes);
         let line = if self.json { line(&with_consul_fields(&event)) } else { line(&event) };
+        if let Some(syslog) = &self.syslog {
+            syslog.write(self.level.unwrap_or(Level::INFO), &line)?;
+        }
         if let Some(file) = &self.file {
             file.lock().write(line.as_bytes())?;
         }

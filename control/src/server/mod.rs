@@ -4,6 +4,7 @@
 //! changed settings to the running node, `self_registration` keeps the node's own catalog entries, `open_access` warns of
 //! what the settings leave open. `listen` binds the sockets, and `watches` runs the watches of the configuration.
 
+pub(crate) mod certificates;
 mod hooks;
 pub mod listen;
 pub(crate) mod log_file;
@@ -17,6 +18,7 @@ mod self_registration;
 pub(crate) mod service_manager;
 mod settings;
 mod start;
+pub(crate) mod syslog;
 mod watches;
 
 pub use process::{LogLevel, Process};

@@ -21,7 +21,7 @@ fn open_access(config: &Config) -> Vec<(&'static str, &'static str)> {
     let gossip = !net.bind_gossip.is_loopback();
     let found = [
         (
-            node_port && rpc.cert_file.is_none(),
+            node_port && rpc.cert_file.is_none() && !rpc.verify_outgoing,
             "the node port is not encrypted and serves every host that reaches it",
             "tls.internal_rpc",
         ),

@@ -1,12 +1,11 @@
 //! Derives the options of each part from the settings, once at start.
 
 use std::net::SocketAddr;
-use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use callboard_cluster::acl::{AclSettings, SharedTokens};
 use callboard_cluster::identity::{Identity, node_row, with_meta};
-use callboard_cluster::tls::{Purpose, Tls, TlsError, TlsSettings, TlsVersion};
+use callboard_cluster::tls::{TlsSettings, TlsVersion};
 use callboard_cluster::{
     BootstrapMode, Cluster, ClusterOptions, GossipOptions, GossipSockets, Keyring, KeyringOptions, Network, RpcTls,
 };
@@ -48,13 +47,21 @@ pub(super) fn identity(
         server_port: local.rpc.port(),
         serf_port: local.gossip.port(),
         serf_wan_port: net.serf_wan_port,
-        row: ArcSwap::from_pointee(with_meta(row, &config.node_meta)),
+        row: ArcSwap::from_pointee(configured_row(row, config)),
         settings: ArcSwap::from_pointee(settings::shown(config)),
         dev: config.dev,
         console: config.console,
         server: config.cluster.server,
         bootstrap: bootstrap_mode(config) == BootstrapMode::Alone,
     }
+}
+
+/// Adds the configured metadata and tagged addresses to the row of this node.
+pub(super) fn configured_row(mut row: callboard_proto::Node, config: &Config) -> callboard_proto::Node {
+    let own = row.tagged_addresses.iter().map(|(tag, address)| (tag.clone(), address.clone()));
+    let given = config.net.tagged.iter().map(|(tag, address)| (Text::from(tag.as_str()), Text::from(address.as_str())));
+    row.tagged_addresses = own.chain(given).collect();
+    with_meta(row, &config.node_meta)
 }
 
 /// How a node without stored state enters a cluster.
@@ -83,11 +90,15 @@ pub(super) fn cluster_options(
         accept_plain: !cluster.encrypt_verify_incoming,
         send_plain: !cluster.encrypt_verify_outgoing,
     })?;
+    let (mut gossip, allowed) = (GossipSockets::new(gossip.0, gossip.1), config.net.gossip_from.clone());
+    if !allowed.is_empty() {
+        gossip = callboard_cluster::only_from(gossip, move |ip| allowed.iter().any(|network| network.contains(&ip)));
+    }
     let network = Network {
         rpc: Box::new(rpc),
         tls,
         connections_per_address: config.limits.node_connections_per_client,
-        gossip: GossipSockets::new(gossip.0, gossip.1),
+        gossip,
         keyring,
         advertise: config.net.advertise,
         name: config.node_name.clone(),
@@ -188,18 +199,6 @@ pub(super) fn dns_options(config: &Config) -> DnsOptions {
         false => RecursorStrategy::Sequential,
     };
     options
-}
-
-/// The certificates for connections between nodes. `None` if none are configured: these connections are then plain
-/// text.
-///
-/// # Errors
-/// If a file is invalid, or if verification is required and no certificate is configured.
-pub(super) fn between_nodes(config: &Config) -> Result<Option<Arc<Tls>>, TlsError> {
-    let settings = tls_settings(&config.tls.internal_rpc);
-    // Required verification must never fall back to plain text.
-    let is_wanted = settings.has_certificate() || settings.verify_incoming || settings.verify_outgoing;
-    is_wanted.then(|| Tls::load(Purpose::InternalRpc, settings)).transpose()
 }
 
 /// The name in the servers' certificates, as `callboard tls cert create -server` writes it.

@@ -41,7 +41,7 @@ pub(super) fn log(
 /// The credentials that a caller needs on the port between nodes.
 fn node_port(tls: &TlsInterface, server: &str) -> String {
     let has_authorities = tls.ca_file.is_some() || tls.ca_path.is_some();
-    if tls.cert_file.is_none() {
+    if tls.cert_file.is_none() && !tls.verify_outgoing {
         return "nothing: every host that reaches the port can change the registry; set tls.internal_rpc".to_owned();
     }
     let caller = match (has_authorities, tls.verify_incoming) {

@@ -9,13 +9,13 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use callboard_api::{Api, HttpListener, Parts, routes, serve};
 use callboard_cluster::acl::Acl;
-use callboard_cluster::tls::{Purpose, Tls};
-use callboard_cluster::{Cluster, RpcHandlers, RpcTls, acl, expire_decisions, private_files, retry_join, tls};
+use callboard_cluster::auto_encrypt::AutoEncrypt;
+use callboard_cluster::{Cluster, RpcHandlers, acl, expire_decisions, private_files, retry_join, tls};
 use callboard_consensus::Role;
 use callboard_node::change_log::ChangeLog;
 use callboard_node::check::{CheckSettings, Checks, watch_with};
 use callboard_node::config_services::{ConfigServices, lacks_local_state};
-use callboard_node::connect::Authority;
+use callboard_node::connect::{AgentIssuer, Authority};
 use callboard_node::event::Events;
 use callboard_node::exec::Exec;
 use callboard_node::local_state::{self, Folder, LocalState};
@@ -31,12 +31,13 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::{error, info, warn};
 
+use super::certificates::Certificates;
 use super::hooks::{
     definition_rows, reload_certificates, reload_definitions, reload_http_limits, reload_identity, reload_log_level,
     reload_tokens, reload_watches,
 };
 use super::open_access::{warn_of_anonymous_writes, warn_of_open_access};
-use super::options::{self, acl_settings, authority_options, cluster_options, dns_options, identity, tls_settings};
+use super::options::{acl_settings, authority_options, cluster_options, dns_options, identity};
 use super::port_report;
 use super::process::Process;
 use super::self_registration::keep_registered;
@@ -81,16 +82,18 @@ impl Server {
         secure_data_folder(&config);
         let http = listeners.http_address().map_err(|source| Error::Socket { what: "HTTP", source })?;
         let https = listeners.https_address().map_err(|source| Error::Socket { what: "HTTPS", source })?;
-        let tls = match https {
-            None => None,
-            Some(_) => Some(Tls::load(Purpose::Https, tls_settings(&config.tls.https))?),
-        };
+        let mut certificates = Certificates::load(&config);
+        if let Some(error) = certificates.errors.pop() {
+            return Err(error);
+        }
+        for warning in &certificates.warnings {
+            warn!(setting = warning, "setting should be changed");
+        }
+        let auto_encrypt = certificates.auto_encrypt(&config).inspect(AutoEncrypt::restore);
         let dns_address = listeners.dns_address().map_err(|source| Error::Socket { what: "DNS", source })?;
         let grpc = listeners.grpc_addresses().map_err(|source| Error::Socket { what: "gRPC", source })?;
         let acl = Acl::new(acl_settings(&config))?;
-        let between = options::between_nodes(&config)?;
-        let rpc_tls = between.clone().map(|tls| RpcTls::new(tls, &options::server_name(&config))).transpose();
-        let rpc_tls = rpc_tls.map_err(Error::ServerName)?;
+        let rpc_tls = certificates.rpc.clone();
         let options = cluster_options(&config, listeners.rpc, listeners.gossip, rpc_tls, acl.tokens())?;
         let (cluster, rpc) = Cluster::start(options).await?;
         let acl = Arc::new(acl.in_cluster(cluster.clone()));
@@ -134,9 +137,7 @@ impl Server {
         reload_http_limits(&mut reloader, limits.clone(), cluster.clone());
         reload_identity(&mut reloader, identity.clone(), cluster.clone());
         reload_tokens(&mut reloader, acl.clone(), config.clone());
-        let grpc_tls = tls_for_grpc(&config, !listeners.grpc_tls.is_empty());
-        let certificates: Vec<Arc<Tls>> = tls.iter().chain(&grpc_tls).cloned().chain(between).collect();
-        reload_certificates(&mut reloader, certificates.clone());
+        reload_certificates(&mut reloader, certificates.all.clone());
         reload_definitions(&mut reloader, services.clone());
         let tasks = TaskTracker::new();
         let watches = Arc::new(Watches::new(tasks.clone(), stop.clone()));
@@ -184,12 +185,19 @@ impl Server {
             access_control: Some(api.clone()),
             name_lookup: Some(dns::name_lookup(acl.clone())),
             streams: Some(callboard_xds::answer_agents(xds.clone())),
+            issuer: config
+                .auto_encrypt
+                .issues
+                .then(|| Arc::new(AgentIssuer { authority: authority.clone(), acl: acl.clone() }) as _),
         });
         for address in &config.cluster.join {
             if let Err(error) = cluster.gossip().join(address).await {
                 cluster.shutdown().await;
                 return Err(Error::Join(error));
             }
+        }
+        if let Some(auto_encrypt) = auto_encrypt {
+            tasks.spawn(auto_encrypt.run(cluster.clone(), stop.clone()));
         }
         if !config.cluster.retry_join.is_empty() {
             tasks.spawn(join_or_stop(cluster.clone(), config.cluster.clone(), stop.clone()));
@@ -222,7 +230,7 @@ impl Server {
         tasks.spawn(presence_loss::watch(cluster.clone(), checks.clone(), sessions.clone(), stop.clone()));
         let last_heartbeat =
             folder.filter(|_| !cluster.is_agent()).map(|folder| folder.join("local-state/last-heartbeat"));
-        tasks.spawn(watch_with(checks, last_heartbeat, stop.clone()));
+        tasks.spawn(watch_with(checks, last_heartbeat, certificates.for_checks(), stop.clone()));
         if !cluster.observes() {
             tasks.spawn(change_log::follow(changes, cluster.clone(), events.clone(), stop.clone()));
         }
@@ -238,17 +246,17 @@ impl Server {
         }
         tasks.spawn(connect::watch(authority, stop.clone()));
         let mut grpc_listeners: Vec<GrpcListener> = listeners.grpc.into_iter().map(GrpcListener::Plain).collect();
-        if let Some(tls) = &grpc_tls {
+        if let Some(tls) = &certificates.grpc {
             grpc_listeners
                 .extend(listeners.grpc_tls.into_iter().map(|listener| GrpcListener::Tls(listener, tls.clone())));
         }
         tasks.spawn(callboard_xds::serve(xds, grpc_listeners, stop.clone()));
         let mut http_listeners = listeners.http;
-        if let Some(tls) = tls {
+        if let Some(tls) = &certificates.https {
             http_listeners.extend(listeners.https.into_iter().map(|listener| HttpListener::Tls(listener, tls.clone())));
         }
-        if !certificates.is_empty() {
-            tasks.spawn(tls::watch(certificates, stop.clone()));
+        if !certificates.all.is_empty() {
+            tasks.spawn(tls::watch(certificates.all, stop.clone()));
         }
         tasks.spawn(serve(api, http_listeners, stop.clone()));
         if !listeners.dns.is_empty() {
@@ -334,16 +342,6 @@ impl Server {
             Some(reason) => Err(Error::LogFailed { reason }),
         }
     }
-}
-
-/// TLS for the gRPC port; `None`, with the reason in the log, if it cannot be served.
-fn tls_for_grpc(config: &Config, is_open: bool) -> Option<Arc<Tls>> {
-    if !is_open {
-        return None;
-    }
-    let settings = config.tls.grpc.clone();
-    let tls = settings.and_then(|own| Tls::load(Purpose::Grpc, tls_settings(&own)).map_err(|error| error.to_string()));
-    tls.inspect_err(|reason| warn!(reason, "gRPC with TLS (ports.grpc_tls) is not served")).ok()
 }
 
 /// Removes the permissions of other users from the data directory.

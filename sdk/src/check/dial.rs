@@ -11,6 +11,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::{Instant, timeout_at};
 
+use super::agent_tls::AgentTls;
 use super::fault::{Fault, words};
 use super::tls::{Alpn, TlsClients};
 
@@ -21,6 +22,8 @@ const ADDRESSES_MAX: usize = 16;
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Network {
     pub(crate) tls: Arc<TlsClients>,
+    /// Takes the place of `tls`.
+    pub(crate) agent_tls: Option<Arc<AgentTls>>,
     /// The Unix socket that takes the place of every address without TLS.
     #[cfg(unix)]
     pub(crate) socket: Option<Arc<std::path::Path>>,
@@ -84,7 +87,13 @@ pub(crate) async fn open(
     let _ = stream.set_nodelay(true);
     match tls {
         None => Ok(Box::new(stream)),
-        Some(tls) => Ok(Box::new(network.tls.handshake(stream, host_of(address), tls, alpn).await?)),
+        Some(tls) => {
+            let clients = match &network.agent_tls {
+                Some(agent) => agent.clients().await,
+                None => network.tls.clone(),
+            };
+            Ok(Box::new(clients.handshake(stream, host_of(address), tls, alpn).await?))
+        }
     }
 }
 

@@ -10,6 +10,7 @@
 //! Knows neither the registry nor its client: control nodes, sidecars and applications decide what happens with a
 //! result.
 
+mod agent_tls;
 #[doc(hidden)]
 pub mod alias;
 mod answer;

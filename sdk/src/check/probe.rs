@@ -11,6 +11,7 @@ use callboard_proto::definition::{CheckDefinition, Probe};
 use callboard_proto::duration::GoDuration;
 use tokio::time::{Instant, timeout_at};
 
+use super::agent_tls::{AgentTls, Source};
 use super::answer::Answer;
 use super::closure::Closure;
 use super::dial::Network;
@@ -43,6 +44,14 @@ impl Context {
     #[must_use]
     pub fn trusting(roots: impl IntoIterator<Item = Vec<u8>>) -> Context {
         let network = Network { tls: Arc::new(TlsClients::trusting(roots)), ..Network::default() };
+        Context { network, hidden: &[] }
+    }
+
+    /// Also trusts the CAs of a control node, and presents its certificate.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_agent_tls(source: Source) -> Context {
+        let network = Network { agent_tls: Some(Arc::new(AgentTls::new(source))), ..Network::default() };
         Context { network, hidden: &[] }
     }
 

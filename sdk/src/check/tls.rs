@@ -64,6 +64,8 @@ pub(crate) struct TlsClients {
     roots: Vec<CertificateDer<'static>>,
     verified: OnceCell<Configs>,
     unverified: OnceCell<Configs>,
+    /// The certificate for servers that ask for one.
+    pub(super) identity: Option<Arc<dyn rustls::client::ResolvesClientCert>>,
 }
 
 impl TlsClients {
@@ -104,7 +106,11 @@ impl TlsClients {
             };
             self.verified.get_or_try_init(build).await
         };
-        Ok(configs?.get(alpn))
+        let mut config = configs?.get(alpn);
+        if let Some(identity) = &self.identity {
+            Arc::make_mut(&mut config).client_auth_cert_resolver = identity.clone();
+        }
+        Ok(config)
     }
 }
 

@@ -174,12 +174,12 @@ impl Keyring {
     }
 
     /// Whether a message that [`Self::decrypt`] accepted shows that its sender has a key.
-    pub(super) fn is_encrypted(message: &[u8]) -> bool {
+    pub(crate) fn is_encrypted(message: &[u8]) -> bool {
         message.first() == Some(&ENCRYPTED)
     }
 
     /// Encrypts a message even while the cluster migrates to encryption; it stays plain only when there is no key.
-    pub(super) fn encrypt_secret(&self, plain: &[u8]) -> Vec<u8> {
+    pub(crate) fn encrypt_secret(&self, plain: &[u8]) -> Vec<u8> {
         let keys = self.keys.read();
         let mut out = Vec::with_capacity(OVERHEAD + plain.len());
         let Some(key) = keys.first() else {
@@ -201,7 +201,7 @@ impl Keyring {
     }
 
     /// Decrypts a message. Returns `None`, and counts the message as dropped, when it is not encrypted as required.
-    pub(super) fn decrypt(&self, message: &[u8]) -> Option<Vec<u8>> {
+    pub(crate) fn decrypt(&self, message: &[u8]) -> Option<Vec<u8>> {
         let opened = self.try_decrypt(message);
         if opened.is_none() {
             self.dropped.fetch_add(1, Ordering::Relaxed);

@@ -114,7 +114,7 @@ async fn answer_http(
 }
 
 /// The client agent that sent a request; `None` for a server.
-fn agent_of(caller: &Caller, headers: &HeaderMap) -> Option<Agent> {
+pub(super) fn agent_of(caller: &Caller, headers: &HeaderMap) -> Option<Agent> {
     let text =
         |name| headers.get(name).map(|value: &HeaderValue| String::from_utf8_lossy(value.as_bytes()).into_owned());
     let name = text(AGENT);

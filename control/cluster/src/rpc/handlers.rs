@@ -6,6 +6,7 @@ use callboard_registry::{Command, KvCondition};
 
 use super::wire::{LeaderRequest, RequestError};
 use crate::access_control::{AccessControl, Agent, NameLookup, StreamHandler};
+use crate::certificate_issuer::CertificateIssuer;
 use crate::leader_memory::{CheckTimers, LeaderMemory, SessionTimers};
 
 /// The reason for refusing a request without a handler.
@@ -24,6 +25,8 @@ pub struct RpcHandlers {
     pub name_lookup: Option<NameLookup>,
     /// Handles the xDS streams of client agents.
     pub streams: Option<StreamHandler>,
+    /// Issues certificates to client agents.
+    pub issuer: Option<Arc<dyn CertificateIssuer>>,
 }
 
 impl RpcHandlers {

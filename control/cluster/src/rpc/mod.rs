@@ -17,6 +17,7 @@
 //! | `/internal/access` | the access control settings of a node | servers and client agents |
 //! | `/internal/http/…` | an HTTP request that a client sent to an agent | client agents |
 //! | `/envoy.service.discovery.v3.…` | an xDS stream that a client opened at an agent | client agents |
+//! | `/internal/certificate` | a request for the certificate of a client agent | callers with the gossip key and `node:write` |
 //! | `/internal/gossip` | the gossip address of a node | servers and client agents |
 //!
 //! With TLS and `verify_server_hostname`, a server is a caller whose certificate has the servers' name. Otherwise nothing
@@ -27,6 +28,7 @@
 pub(crate) type Connection = Box<dyn crate::sockets::Stream>;
 
 mod answer;
+mod applicant;
 mod caller;
 mod client;
 mod connections;
@@ -42,6 +44,7 @@ mod wire;
 
 pub(crate) use client::{Lane, PeerAddress, RpcClient, RpcError};
 pub use handlers::RpcHandlers;
+pub(crate) use refusals::Refusals;
 pub use serve::RpcServer;
 pub use tls::RpcTls;
 pub(crate) use wire::{

@@ -14,11 +14,11 @@ const REMEMBERED_MAX: usize = 1024;
 
 /// When each kind of refusal was last logged, by address.
 #[derive(Default)]
-pub(super) struct Refusals(Mutex<HashMap<(IpAddr, String), Instant>>);
+pub(crate) struct Refusals(Mutex<HashMap<(IpAddr, String), Instant>>);
 
 impl Refusals {
     /// Logs a refusal, unless one of this kind was logged for the address within a minute.
-    pub(super) fn log(&self, from: IpAddr, kind: &str, reason: &str) {
+    pub(crate) fn log(&self, from: IpAddr, kind: &str, reason: &str) {
         if self.is_due(from, kind, Instant::now()) {
             warn!(%from, reason, "refused a caller of the port between nodes; further ones are not logged for a minute");
         }

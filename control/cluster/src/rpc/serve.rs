@@ -15,10 +15,12 @@ use tokio::sync::Semaphore;
 use tracing::{debug, warn};
 
 use super::answer::handle;
-use super::caller::Caller;
+use super::applicant::Applicant;
+use super::caller::{Caller, Role};
 use super::handlers::RpcHandlers;
 use super::refusals::Refusals;
-use super::tls::{RpcTls, accept};
+use super::tls::{Admitted, RpcTls, accept};
+use super::wire::AGENT;
 use crate::client_connections::ClientConnections;
 use crate::descriptors::{Descriptor, Purpose};
 use crate::handle::Cluster;
@@ -105,17 +107,31 @@ fn purpose(cluster: &Cluster, from: SocketAddr) -> Purpose {
 }
 
 async fn connection(service: &Arc<Service>, stream: Box<dyn Stream>, from: SocketAddr) {
-    let (stream, role) = match accept(service.tls.as_ref(), stream).await {
+    let (tls, issuer) = (service.tls.as_ref(), service.handlers.issuer.as_deref());
+    let (stream, admitted) = match accept(tls, issuer, stream).await {
         Ok(accepted) => accepted,
         // The caller closed the connection without sending anything, as port scans and health checks of load balancers
         // do.
         Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return,
         Err(error) => return service.refusals.log(from.ip(), "TLS", &format!("TLS handshake: {error}")),
     };
+    let (role, node) = match admitted {
+        Admitted::As(role) => (role, None),
+        Admitted::Agent(node) => (Role::Agent, Some(node)),
+        Admitted::Applicant => {
+            let Some((tls, issuer)) = tls.zip(issuer) else { return };
+            let applicant = Applicant { address: from.ip(), issuer, keyring: service.cluster.gossip().keyring(), tls };
+            return Box::pin(applicant.serve(stream, &service.refusals)).await;
+        }
+    };
     let caller = Caller { address: from.ip(), role };
     let (service, asked) = (service.clone(), Arc::new(AtomicBool::new(false)));
     let is_used = asked.clone();
-    let answer = service_fn(move |request| {
+    let answer = service_fn(move |mut request: http::Request<hyper::body::Incoming>| {
+        // An issued certificate decides which agent calls.
+        if let Some(node) = &node {
+            request.headers_mut().insert(AGENT, node.clone());
+        }
         asked.store(true, Ordering::Relaxed);
         let service = service.clone();
         async move {

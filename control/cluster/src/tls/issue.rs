@@ -14,7 +14,7 @@ use time::{Duration, OffsetDateTime};
 const SKEW: Duration = Duration::minutes(1);
 
 /// A certificate and its key, PEM.
-#[derive(Clone)]
+#[derive(Clone, serde::Serialize, serde::Deserialize)]
 pub struct Issued {
     /// The certificate.
     pub certificate: String,

@@ -9,10 +9,11 @@ use std::sync::Arc;
 use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::server::WebPkiClientVerifier;
+use rustls::server::{ResolvesServerCertUsingSni, WebPkiClientVerifier};
 use rustls::{ClientConfig, RootCertStore, ServerConfig, SupportedProtocolVersion};
 use twox_hash::XxHash3_64;
 
+use super::issue::Issued;
 use super::settings::{Purpose, TlsError, TlsSettings, TlsVersion};
 use super::verify::{AnyCertificate, AnyName};
 
@@ -22,17 +23,19 @@ const FILE_MAX: u64 = 1024 * 1024;
 const FOLDER_MAX: usize = 256;
 static ONLY_1_3: &[&SupportedProtocolVersion] = &[&rustls::version::TLS13];
 
+/// The node's certificate with its intermediates, and its key.
+type Own = (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>);
+
 /// The contents of the files.
 pub(super) struct Material {
-    roots: Vec<CertificateDer<'static>>,
-    chain: Vec<CertificateDer<'static>>,
-    key: PrivateKeyDer<'static>,
+    pub(super) roots: Vec<CertificateDer<'static>>,
+    own: Option<Own>,
     /// A hash of all bytes that were read.
     pub(super) fingerprint: u64,
 }
 
-/// Reads every file that the settings name.
-pub(super) fn read(purpose: Purpose, settings: &TlsSettings) -> Result<Material, TlsError> {
+/// Reads every file that the settings name. `issued` takes the place of `cert_file` and `key_file`.
+pub(super) fn read(purpose: Purpose, settings: &TlsSettings, issued: Option<&Issued>) -> Result<Material, TlsError> {
     let missing = |field, reason| TlsError::Missing { purpose: purpose.as_str(), field, reason };
     let mut hasher = XxHash3_64::default();
     let mut roots = Vec::new();
@@ -46,16 +49,32 @@ pub(super) fn read(purpose: Purpose, settings: &TlsSettings) -> Result<Material,
     if roots.is_empty() && settings.verify_outgoing {
         return Err(missing("ca_file", "verify_outgoing needs trusted CAs"));
     }
-    let cert = settings.cert_file.as_ref().ok_or_else(|| missing("cert_file", "a server needs a certificate"))?;
-    let key = settings.key_file.as_ref().ok_or_else(|| missing("key_file", "cert_file needs its private key"))?;
-    let chain = certificates(cert, &mut hasher)?;
-    let bytes = contents(key, &mut hasher)?;
+    let own = match (issued, &settings.cert_file) {
+        (Some(issued), _) => {
+            hasher.write(issued.certificate.as_bytes());
+            let chain = CertificateDer::pem_slice_iter(issued.certificate.as_bytes()).collect::<Result<_, _>>();
+            let own = chain.ok().zip(PrivateKeyDer::from_pem_slice(issued.key.as_bytes()).ok());
+            Some(own.ok_or_else(|| failed(purpose, &"the issued certificate or its key is not PEM"))?)
+        }
+        (None, Some(cert)) => {
+            let key =
+                settings.key_file.as_ref().ok_or_else(|| missing("key_file", "cert_file needs its private key"))?;
+            Some(own(cert, key, &mut hasher)?)
+        }
+        (None, None) => None,
+    };
+    Ok(Material { roots, own, fingerprint: hasher.finish() })
+}
+
+fn own(cert: &Path, key: &Path, hasher: &mut XxHash3_64) -> Result<Own, TlsError> {
+    let chain = certificates(cert, hasher)?;
+    let bytes = contents(key, hasher)?;
     let key = PrivateKeyDer::from_pem_slice(&bytes).map_err(|_| TlsError::Content {
-        path: key.clone(),
+        path: key.to_owned(),
         // The parser's own message could repeat a part of the key.
         reason: "contains no PEM private key (PKCS #8, SEC 1 or PKCS #1)".to_owned(),
     })?;
-    Ok(Material { roots, chain, key, fingerprint: hasher.finish() })
+    Ok((chain, key))
 }
 
 fn contents(path: &Path, hasher: &mut XxHash3_64) -> Result<Vec<u8>, TlsError> {
@@ -98,14 +117,14 @@ fn files(folder: &Path) -> Result<Vec<PathBuf>, TlsError> {
     Ok(found)
 }
 
-fn versions(settings: &TlsSettings) -> &'static [&'static SupportedProtocolVersion] {
+pub(super) fn versions(settings: &TlsSettings) -> &'static [&'static SupportedProtocolVersion] {
     match settings.min_version {
         TlsVersion::V1_2 => rustls::ALL_VERSIONS,
         TlsVersion::V1_3 => ONLY_1_3,
     }
 }
 
-fn provider() -> Arc<CryptoProvider> {
+pub(super) fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())
 }
 
@@ -135,7 +154,11 @@ pub(super) fn server(purpose: Purpose, settings: &TlsSettings, material: &Materi
     } else {
         builder.with_no_client_auth()
     };
-    let config = builder.with_single_cert(material.chain.clone(), material.key.clone_key());
+    let config = match &material.own {
+        Some((chain, key)) => builder.with_single_cert(chain.clone(), key.clone_key()),
+        // Without a certificate, every handshake fails.
+        None => Ok(builder.with_cert_resolver(Arc::new(ResolvesServerCertUsingSni::new()))),
+    };
     let mut config = config.map_err(|error| failed(&error))?;
     config.alpn_protocols = purpose.protocols();
     // Use this node's order of cipher suites, strongest first.
@@ -156,7 +179,10 @@ pub(super) fn client(purpose: Purpose, settings: &TlsSettings, material: &Materi
         let verifier = AnyName::new(roots(purpose, material)?, provider()).map_err(|error| failed(&error))?;
         builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier))
     };
-    let config = builder.with_client_auth_cert(material.chain.clone(), material.key.clone_key());
+    let config = match &material.own {
+        Some((chain, key)) => builder.with_client_auth_cert(chain.clone(), key.clone_key()),
+        None => Ok(builder.with_no_client_auth()),
+    };
     let mut config = config.map_err(|error| failed(&error))?;
     config.alpn_protocols = purpose.protocols();
     Ok(config)

@@ -34,11 +34,11 @@ const PROCESS_ENDED: &str = "Process ended: its connection to the registry close
 
 /// Runs the checks of a cluster until `stop` is cancelled.
 pub async fn watch(checks: Checks, stop: CancellationToken) {
-    watch_with(checks, None, stop).await;
+    watch_with(checks, None, Context::new(), stop).await;
 }
 
-/// As [`watch`], with the file in which a single server keeps the time of the last heartbeat.
-pub async fn watch_with(checks: Checks, file: Option<PathBuf>, stop: CancellationToken) {
+/// As [`watch`], with the file in which a single server keeps the time of the last heartbeat, and the context of probes.
+pub async fn watch_with(checks: Checks, file: Option<PathBuf>, context: Context, stop: CancellationToken) {
     let mut silence = file.as_deref().map(last_heartbeat::silence);
     if let Some(file) = file {
         let shared = checks.shared.clone();
@@ -54,7 +54,7 @@ pub async fn watch_with(checks: Checks, file: Option<PathBuf>, stop: Cancellatio
         runners: HashMap::new(),
         reaps: HashMap::new(),
         aliases: HashSet::new(),
-        context: Context::new(),
+        context,
         verdicts,
     };
     // An alias check also depends on the instance that it follows, and on the permissions of its token.

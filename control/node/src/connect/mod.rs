@@ -5,6 +5,7 @@
 //! `leaf` issue certificates, `sign` builds them, `settings` validates the CA configuration. [`envoy`] reads
 //! the settings of proxies.
 
+mod agents;
 mod authority;
 mod clock;
 pub mod envoy;
@@ -16,6 +17,7 @@ mod sign;
 #[cfg(test)]
 mod tests;
 
+pub use agents::AgentIssuer;
 pub use authority::{Authority, AuthorityOptions, watch};
 pub use clock::now;
 pub use error::Error;

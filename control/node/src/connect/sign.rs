@@ -27,7 +27,7 @@ use super::settings::{KeyKind, ProvidedRoot};
 /// New certificates are backdated by this much, to allow for clock differences.
 const SKEW: Duration = Duration::from_secs(60);
 /// Characters that stand unescaped in the path of a SPIFFE id (RFC 3986, unreserved).
-const PATH: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+pub(super) const PATH: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 /// The name under which roots are shown.
 const ROOT_NAME: &str = "Consul CA Primary Cert";
 
@@ -283,6 +283,30 @@ fn earlier(time: OffsetDateTime, seconds: i64) -> OffsetDateTime {
     OffsetDateTime::from_unix_timestamp(seconds).map_or(time, |other| time.min(other))
 }
 
+/// The contents of a leaf certificate, without its names.
+pub(super) fn leaf_params(root: &CaRoot, serial: u64, ttl: Duration, now: OffsetDateTime) -> CertificateParams {
+    let mut params = CertificateParams::default();
+    params.serial_number = Some(SerialNumber::from(serial));
+    params.not_before = now - SKEW;
+    params.not_after = earlier(now + ttl, root.not_after);
+    params.is_ca = IsCa::ExplicitNoCa;
+    params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+    params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
+    params.use_authority_key_identifier_extension = true;
+    params
+}
+
+/// Signs a leaf certificate, and appends its intermediates.
+pub(super) fn chain(
+    root: &CaRoot,
+    params: &CertificateParams,
+    key: &impl rcgen::PublicKeyData,
+) -> Result<String, SignError> {
+    let issuer = Issuer::from_ca_cert_pem(&root.certificate, KeyPair::from_pem(root.private_key.reveal())?)?;
+    let certificate = params.signed_by(key, &issuer)?;
+    Ok(std::iter::once(certificate.pem()).chain(root.cross_signed.iter().map(ToString::to_string)).collect())
+}
+
 /// Generates a key and signs the certificate of a service.
 pub(super) fn service(
     root: &CaRoot,
@@ -293,13 +317,9 @@ pub(super) fn service(
     ttl: Duration,
     now: OffsetDateTime,
 ) -> Result<Signed, SignError> {
-    let issuer = Issuer::from_ca_cert_pem(&root.certificate, KeyPair::from_pem(root.private_key.reveal())?)?;
     let key = KeyPair::generate()?;
     let uri = service_uri(trust_domain, datacenter, service);
-    let mut params = CertificateParams::default();
-    params.serial_number = Some(SerialNumber::from(serial));
-    params.not_before = now - SKEW;
-    params.not_after = earlier(now + ttl, root.not_after);
+    let mut params = leaf_params(root, serial, ttl, now);
     params.subject_alt_names = vec![SanType::URI(uri.clone().try_into()?)];
     let mut name = DistinguishedName::new();
     // A service name that is not a valid DNS label gets only the URI.
@@ -309,13 +329,8 @@ pub(super) fn service(
         name.push(DnType::CommonName, service);
     }
     params.distinguished_name = name;
-    params.is_ca = IsCa::ExplicitNoCa;
-    params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-    params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
-    params.use_authority_key_identifier_extension = true;
-    let certificate = params.signed_by(&key, &issuer)?;
     Ok(Signed {
-        chain: std::iter::once(certificate.pem()).chain(root.cross_signed.iter().map(ToString::to_string)).collect(),
+        chain: chain(root, &params, &key)?,
         key: Hidden::new(&key.serialize_pem()),
         uri,
         not_before: params.not_before.unix_timestamp(),

@@ -1,0 +1,105 @@
+//! Loads the certificates of all interfaces. `agent` and `validate` both do it here, so that they refuse the same.
+
+use std::sync::Arc;
+
+use callboard::check::Context;
+use callboard_cluster::RpcTls;
+use callboard_cluster::auto_encrypt::AutoEncrypt;
+use callboard_cluster::tls::{Purpose, Tls, TlsError};
+
+use super::options::{server_name, tls_settings};
+use crate::config::{Config, TlsInterface};
+use crate::error::Error;
+
+/// The interfaces that use TLS.
+#[derive(Default)]
+pub(crate) struct Certificates {
+    pub(super) https: Option<Arc<Tls>>,
+    pub(super) grpc: Option<Arc<Tls>>,
+    pub(super) rpc: Option<RpcTls>,
+    checks: Option<Arc<Tls>>,
+    /// All of them, for reloads.
+    pub(super) all: Vec<Arc<Tls>>,
+    /// Those without a certificate of their own.
+    without_own: Vec<Arc<Tls>>,
+    /// Why the node must not start.
+    pub(crate) errors: Vec<Error>,
+    /// What does not work, but does not keep the node from starting.
+    pub(crate) warnings: Vec<String>,
+}
+
+impl Certificates {
+    /// Tries every interface, so that a missing file of one does not hide a mistake in another.
+    pub(crate) fn load(config: &Config) -> Certificates {
+        let (mut loaded, tls, auto) = (Certificates::default(), &config.tls, &config.auto_encrypt);
+        if !config.net.https.is_empty() {
+            match loaded.interface(Purpose::Https, &tls.https, auto.requests) {
+                Ok(https) => loaded.https = Some(https),
+                Err(error) => loaded.errors.push(error.into()),
+            }
+        }
+        if let Err(error) = loaded.between_nodes(config) {
+            loaded.errors.push(error);
+        }
+        if !config.net.grpc_tls.is_empty() {
+            let load = |own| loaded.interface(Purpose::Grpc, &own, auto.for_grpc).map_err(|error| error.to_string());
+            match tls.grpc.clone().and_then(load) {
+                Ok(grpc) => loaded.grpc = Some(grpc),
+                Err(reason) => loaded.warnings.push(format!("gRPC with TLS (ports.grpc_tls) is not served: {reason}")),
+            }
+        }
+        if tls.for_checks {
+            match loaded.interface(Purpose::InternalRpc, &tls.internal_rpc, true) {
+                Ok(checks) => loaded.checks = Some(checks),
+                Err(error) => loaded.warnings.push(format!("enable_agent_tls_for_checks has no effect: {error}")),
+            }
+        }
+        loaded
+    }
+
+    /// The context of health checks.
+    pub(super) fn for_checks(&self) -> Context {
+        self.checks
+            .clone()
+            .map_or_else(Context::new, |tls| Context::with_agent_tls(Box::new(move || tls.credentials())))
+    }
+
+    /// The task that gets the certificate of this client agent from the servers, if it does.
+    pub(super) fn auto_encrypt(&self, config: &Config) -> Option<AutoEncrypt> {
+        let settings = &config.auto_encrypt;
+        Some(AutoEncrypt {
+            rpc: self.rpc.clone().filter(|_| settings.requests)?,
+            node: config.node_name.clone(),
+            names: settings.names.clone(),
+            addresses: settings.addresses.clone(),
+            interfaces: self.without_own.clone(),
+            file: config.data_dir.as_ref().filter(|_| !config.dev).map(|folder| folder.join("auto-encrypt.json")),
+        })
+    }
+
+    fn between_nodes(&mut self, config: &Config) -> Result<(), Error> {
+        let own = &config.tls.internal_rpc;
+        // Required verification must never fall back to plain text.
+        if own.cert_file.is_some() || own.verify_incoming || own.verify_outgoing {
+            let is_client = !config.cluster.server && !config.cluster.read_replica;
+            let is_issued = config.auto_encrypt.requests;
+            let tls = self.interface(Purpose::InternalRpc, own, is_issued || (is_client && !own.verify_incoming))?;
+            let rpc = RpcTls::new(tls, &server_name(config)).map_err(Error::ServerName)?;
+            self.rpc = Some(if is_issued { rpc.with_issued_certificate() } else { rpc });
+        }
+        Ok(())
+    }
+
+    fn interface(
+        &mut self,
+        purpose: Purpose,
+        own: &TlsInterface,
+        may_lack_certificate: bool,
+    ) -> Result<Arc<Tls>, TlsError> {
+        let load = if may_lack_certificate { Tls::load_for_client } else { Tls::load };
+        let tls = load(purpose, tls_settings(own))?;
+        self.all.push(tls.clone());
+        self.without_own.extend(own.cert_file.is_none().then(|| tls.clone()));
+        Ok(tls)
+    }
+}
