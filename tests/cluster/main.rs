@@ -18,6 +18,7 @@
 //! | `upgrade` | data and clusters of released versions |
 
 mod agent_cache;
+mod auto_encrypt;
 mod client_agent;
 mod coordinates;
 mod cut_off;

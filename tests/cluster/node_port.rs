@@ -51,7 +51,7 @@ fn malformed_messages_to_the_port_between_nodes_change_nothing() {
 }
 
 /// Trusts the CA in a directory, and presents the certificate of a role, if any.
-fn caller(folder: &Path, role: Option<&str>) -> Arc<ClientConfig> {
+pub(crate) fn caller(folder: &Path, role: Option<&str>) -> Arc<ClientConfig> {
     let read = |name: &str| CertificateDer::from_pem_file(folder.join(name)).expect("reading the certificate succeeds");
     let mut roots = RootCertStore::empty();
     roots.add(read("consul-agent-ca.pem")).expect("the authority is valid");
@@ -66,7 +66,7 @@ fn caller(folder: &Path, role: Option<&str>) -> Arc<ClientConfig> {
 }
 
 /// Sends a message without content, which is its version only, over TLS. Returns the status of the response.
-fn send(to: SocketAddr, tls: Arc<ClientConfig>, path: &str) -> io::Result<String> {
+pub(crate) fn send(to: SocketAddr, tls: Arc<ClientConfig>, path: &str) -> io::Result<String> {
     let name = ServerName::try_from("server.dc1.consul").expect("a valid name");
     let stream = TcpStream::connect(to)?;
     stream.set_read_timeout(Some(RESPONSE_MAX))?;
@@ -90,7 +90,7 @@ fn node(folder: &Path, verify_server_hostname: bool) -> Node {
 }
 
 #[test]
-fn callers_without_a_certificate_are_refused() {
+pub(crate) fn callers_without_a_certificate_are_refused() {
     let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     certificates(folder.path());
     for verify_server_hostname in [false, true] {

@@ -115,7 +115,7 @@ fn configuration_errors_are_reported_before_the_node_starts() {
     check(&["-dev", "-config-file", "/nowhere/x.json"], "reading configuration /nowhere/x.json");
     let code = check(&["-dev", "-http-port", &port, "-dns-port", "-1"], "binding HTTP to 127.0.0.1:");
     assert_eq!(code, Some(1));
-    write(folder.path(), "x.hcl", "ports {\n  http = \"8500\"\n}\n");
+    write(folder.path(), "x.hcl", "ports {\n  http = \"many\"\n}\n");
     let file = folder.path().join("x.hcl");
     check(&["-dev", "-config-file", file.to_str().unwrap()], "x.hcl: ports.http: expected an integer, found a string");
 }

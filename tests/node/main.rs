@@ -14,6 +14,7 @@ mod acl;
 mod api;
 mod configuration;
 mod conformance;
+mod consul_files;
 mod malformed;
 mod mesh;
 mod operation;

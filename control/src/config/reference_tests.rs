@@ -14,7 +14,11 @@ Files are HCL, JSON or TOML, with Consul's keys; `acl.enabled` stands for `acl {
 files of `-config-dir` by name, `-hcl`, the environment and [the flags](commands.md#agent), in this order. A later value replaces an
 earlier one, and lists are appended. An unknown key is an error. Durations are strings such as `\"1m30s\"`.
 
-`callboard validate FOLDER` checks files. `callboard reload` or SIGHUP applies services, checks, watches, the log level, node metadata,
+Types are loose: one block or string may stand for a list, numbers and booleans may be in quotes, and an empty string is an absent value.
+A size beyond its maximum, and an ignored key on which an installation may depend, are named in a warning.
+
+`callboard validate FOLDER` checks files, and the certificates that they name; a certificate that it cannot read is only a warning.
+`callboard reload` or SIGHUP applies services, checks, watches, the log level, node metadata,
 limits and the agent's tokens; the log names changed keys that need a restart.
 ";
 
