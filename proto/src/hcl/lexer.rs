@@ -152,7 +152,7 @@ impl<'t> Lexer<'t> {
         let mut lines = Vec::new();
         let mut length = 0;
         for line in body.split_inclusive('\n') {
-            let last = line.trim_end_matches(['\n', '\r']);
+            let last = line.trim_end();
             if last.trim_start_matches([' ', '\t']) == name {
                 // The rest of the last line is parsed again, because it may end a list item.
                 self.offset = self.text.len() - body.len() + length + last.len();
