@@ -65,6 +65,26 @@ pub(crate) struct Call<'a> {
 pub(crate) struct FromAgent(pub(super) NodeName);
 
 impl Call<'_> {
+    /// Whether the request creates a copy of an object of another cluster.
+    pub(crate) fn imports(&self) -> bool {
+        self.params.has("import")
+    }
+
+    /// The id of a new object. Only an import may choose it; other requests that do so get `refusal`.
+    pub(crate) fn new_id(&self, given: &str, refusal: &str) -> Result<String, Failure> {
+        if given.is_empty() {
+            return Ok(uuid::Uuid::new_v4().to_string());
+        }
+        if !self.imports() {
+            return Err(Failure::BadRequest(refusal.to_owned()));
+        }
+        self.permit(Resource::Acl, "", Level::Write)?;
+        // The lowest ids are those of built-in objects.
+        let id = uuid::Uuid::parse_str(given).ok().filter(|id| id.as_u128() > 0xff);
+        let invalid = || Failure::BadRequest("Invalid ID: a UUID that is not reserved is expected".to_owned());
+        id.map(|id| id.to_string()).ok_or_else(invalid)
+    }
+
     /// The options that every read accepts.
     pub(crate) fn read_options(&self) -> Result<ReadOptions, Failure> {
         let mut options = ReadOptions::from_params(&self.params)?;

@@ -145,6 +145,10 @@ pub(crate) const RUN: &[Parameter] = &[
 pub(crate) const FILTER: &[Parameter] =
     &[parameter("filter", "Return only rows that match this expression", Value::Text)];
 
+/// Creates a copy of an object of another cluster.
+pub(crate) const IMPORT: &[Parameter] =
+    &[parameter("import", "Keep the id, secret and lifetime from another cluster; needs acl:write", Value::Flag)];
+
 /// Selects and sorts rows by their nodes.
 pub(crate) const NODES: &[Parameter] = &[
     parameter("node-meta", "Return only rows of nodes with this metadata, as key:value", Value::Texts),

@@ -31,6 +31,7 @@ pub(crate) const ROUTES: &[Route] = &[
                 .with(&[READ])
                 .returns(schema_of::<Vec<QueryShown>>()),
             post("Create a prepared query", |call| Box::pin(create(call)))
+                .with(&[IMPORT])
                 .accepts(schema_of::<QueryDefinition>())
                 .returns(schema_of::<QueryCreated>()),
         ],
@@ -85,10 +86,7 @@ fn body(definition: &QueryDefinition) -> QueryBody {
 
 async fn create(call: &mut Call<'_>) -> Result<Response, Failure> {
     let mut definition = definition(call).await?;
-    if !definition.id.is_empty() {
-        return Err(Failure::BadRequest("ID must be empty when creating a new prepared query".to_owned()));
-    }
-    definition.id = uuid::Uuid::new_v4().to_string();
+    definition.id = call.new_id(&definition.id, "ID must be empty when creating a new prepared query")?;
     definition.validate().map_err(|error| Failure::Refused(error.0))?;
     permit(call, &definition)?;
     call.api.cluster.propose(Command::Query(QueryCommand::Create(body(&definition)))).await?;

@@ -35,6 +35,7 @@ pub(crate) const ROUTES: &[Route] = &[
     Route {
         path: "/v1/acl/policy",
         operations: &[put("Create a policy", |call| Box::pin(create(call)))
+            .with(&[IMPORT])
             .accepts(schema_of::<PolicyRequest>())
             .returns(schema_of::<Policy>())],
     },
@@ -113,10 +114,8 @@ async fn by_name(call: &Call<'_>) -> Result<Response, Failure> {
 async fn create(call: &mut Call<'_>) -> Result<Response, Failure> {
     call.acl_permit(Level::Write)?;
     let request: PolicyRequest = call.acl_body("Policy").await?;
-    if !request.id.is_empty() {
-        return Err(Failure::BadRequest("Cannot specify the ID when creating a new policy".to_owned()));
-    }
-    put_policy(call, uuid::Uuid::new_v4().to_string().into(), &request, Write::Create).await
+    let id = call.new_id(&request.id, "Cannot specify the ID when creating a new policy")?;
+    put_policy(call, id.into(), &request, Write::Create).await
 }
 
 async fn change(call: &mut Call<'_>) -> Result<Response, Failure> {

@@ -35,6 +35,7 @@ pub(crate) const ROUTES: &[Route] = &[
     Route {
         path: "/v1/acl/role",
         operations: &[put("Create a role", |call| Box::pin(create(call)))
+            .with(&[IMPORT])
             .accepts(schema_of::<RoleRequest>())
             .returns(schema_of::<Role>())],
     },
@@ -92,10 +93,8 @@ async fn by_name(call: &Call<'_>) -> Result<Response, Failure> {
 async fn create(call: &mut Call<'_>) -> Result<Response, Failure> {
     call.acl_permit(Level::Write)?;
     let request: RoleRequest = call.acl_body("Role").await?;
-    if !request.id.is_empty() {
-        return Err(Failure::BadRequest("Cannot specify the ID when creating a new role".to_owned()));
-    }
-    put_role(call, uuid::Uuid::new_v4().to_string().into(), request, Write::Create).await
+    let id = call.new_id(&request.id, "Cannot specify the ID when creating a new role")?;
+    put_role(call, id.into(), request, Write::Create).await
 }
 
 async fn change(call: &mut Call<'_>) -> Result<Response, Failure> {

@@ -43,6 +43,7 @@ pub(crate) const ROUTES: &[Route] = &[
     Route {
         path: "/v1/acl/token",
         operations: &[put("Create a token", |call| Box::pin(create(call)))
+            .with(&[IMPORT])
             .accepts(schema_of::<TokenRequest>())
             .returns(schema_of::<Token>())],
     },

@@ -52,6 +52,9 @@ fn expires(call: &Call<'_>, request: &TokenRequest, now: Duration) -> Result<Opt
             Failure::BadRequest(format!("Invalid Token: ExpirationTime {text:?} is not an RFC 3339 time in UTC"))
         })?,
     };
+    if call.imports() {
+        return Ok(Some(ends));
+    }
     let (min, max) = call.api.acl.settings().expiration.unwrap_or(EXPIRATION);
     let left = ends.checked_sub(now).unwrap_or_default();
     let go = callboard_proto::duration::GoDuration::from;
@@ -93,7 +96,9 @@ pub(crate) async fn create(call: &mut Call<'_>) -> Result<Response, Failure> {
         let text = "Invalid Token: AuthMethod is set by a login only";
         return Err(Failure::BadRequest(text.to_owned()));
     }
-    let secret = secret(&request.secret_id)?;
+    // Consul's legacy tokens and configured management tokens can have any text as their secret.
+    let is_kept = call.imports() && !["", HIDDEN].contains(&request.secret_id.as_str());
+    let secret = if is_kept { Secret::new(&request.secret_id) } else { secret(&request.secret_id)? };
     let started = now();
     let mut token = seed::token(&secret, "", sources(&registry, &split(&request))?, started);
     token.description = description(&request.description)?;
