@@ -78,6 +78,15 @@ pub enum Error {
         /// Why the value is invalid.
         reason: String,
     },
+    /// The data directory belongs to a Consul server. Nothing was started or changed.
+    #[error(
+        "{0} holds the Raft log of a Consul server, which Callboard cannot read; start this server with an empty \
+         data_dir, and copy the data from the running Consul with `callboard bridge consul` or `callboard import consul`"
+    )]
+    ConsulServerData(std::path::PathBuf),
+    /// The files of a Consul agent cannot be adopted. They are unchanged.
+    #[error("adopting the services and checks of Consul in the data directory")]
+    ConsulAgentData(#[source] io::Error),
     /// The log file cannot be written. Nothing was started.
     #[error("writing the log file {path}")]
     LogFile {

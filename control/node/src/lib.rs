@@ -15,6 +15,7 @@ pub mod change_log;
 pub mod check;
 pub mod config_services;
 pub mod connect;
+pub mod consul_data;
 pub mod dns;
 pub mod event;
 pub mod exec;

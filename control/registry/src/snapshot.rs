@@ -145,6 +145,10 @@ pub fn read<E: From<SnapshotError>>(
         let read = match path.as_str() {
             META if meta.is_none() => entry.take(ENVELOPE_MAX).read_to_end(meta.insert(Vec::new())).map(drop),
             SUMS if sums.is_none() => entry.take(ENVELOPE_MAX).read_to_end(sums.insert(Vec::new())).map(drop),
+            STATE if meta.as_deref().is_some_and(is_of_consul) => Err(io::Error::other(
+                "it is a snapshot of Consul; restore it into a Consul server, and copy the data from there with \
+                 `callboard import consul -from ADDRESS`",
+            )),
             STATE if size > RESTORE_MAX => return Err(SnapshotError::TooLarge.into()),
             STATE if state.is_none() => {
                 left.set(left.get() + size);
@@ -190,6 +194,12 @@ pub fn verify(archive: &mut dyn Read) -> Result<SnapshotMeta, SnapshotError> {
     })?;
     validity?;
     Ok(meta)
+}
+
+/// Whether `meta.json` has the Raft term of Consul's snapshots, and no format of a state.
+fn is_of_consul(meta: &[u8]) -> bool {
+    serde_json::from_slice::<serde_json::Value>(meta)
+        .is_ok_and(|meta| meta["Term"].is_u64() && meta["Format"].is_null())
 }
 
 fn header(name: &str, size: u64) -> io::Result<tar::Header> {

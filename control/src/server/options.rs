@@ -77,6 +77,7 @@ fn bootstrap_mode(config: &Config) -> BootstrapMode {
 
 pub(super) fn cluster_options(
     config: &Config,
+    adopted_id: Option<String>,
     rpc: TcpListener,
     gossip: (UdpSocket, TcpListener),
     tls: Option<RpcTls>,
@@ -102,7 +103,7 @@ pub(super) fn cluster_options(
         keyring,
         advertise: config.net.advertise,
         name: config.node_name.clone(),
-        node_id: config.node_id.clone(),
+        node_id: config.node_id.clone().or(adopted_id),
         datacenter: config.datacenter.clone(),
         wan_port: config.net.serf_wan_port,
         server: cluster.server && !cluster.read_replica,

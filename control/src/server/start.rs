@@ -16,6 +16,7 @@ use callboard_node::change_log::ChangeLog;
 use callboard_node::check::{CheckSettings, Checks, watch_with};
 use callboard_node::config_services::{ConfigServices, lacks_local_state};
 use callboard_node::connect::{AgentIssuer, Authority};
+use callboard_node::consul_data::{ConsulData, is_of_consul_server};
 use callboard_node::event::Events;
 use callboard_node::exec::Exec;
 use callboard_node::local_state::{self, Folder, LocalState};
@@ -78,6 +79,7 @@ impl Server {
         stop: CancellationToken,
     ) -> Result<Server, Error> {
         let config = Arc::new(config);
+        let consul = consul_data(&config)?;
         warn_of_open_access(&config);
         secure_data_folder(&config);
         let http = listeners.http_address().map_err(|source| Error::Socket { what: "HTTP", source })?;
@@ -94,7 +96,8 @@ impl Server {
         let grpc = listeners.grpc_addresses().map_err(|source| Error::Socket { what: "gRPC", source })?;
         let acl = Acl::new(acl_settings(&config))?;
         let rpc_tls = certificates.rpc.clone();
-        let options = cluster_options(&config, listeners.rpc, listeners.gossip, rpc_tls, acl.tokens())?;
+        let node_id = consul.as_ref().and_then(ConsulData::node_id);
+        let options = cluster_options(&config, node_id, listeners.rpc, listeners.gossip, rpc_tls, acl.tokens())?;
         let (cluster, rpc) = Cluster::start(options).await?;
         let acl = Arc::new(acl.in_cluster(cluster.clone()));
         // The first start has created files.
@@ -202,6 +205,7 @@ impl Server {
         if !config.cluster.retry_join.is_empty() {
             tasks.spawn(join_or_stop(cluster.clone(), config.cluster.clone(), stop.clone()));
         }
+        let own_node = identity.node();
         tasks.spawn(keep_registered(
             cluster.clone(),
             identity,
@@ -215,6 +219,13 @@ impl Server {
         match defined {
             Ok(rows) => services.apply_first(rows).await,
             Err(reason) => error!(reason, "services of the configuration files are not registered"),
+        }
+        if let Some(consul) = consul
+            && let Err(error) = consul.adopt(&local, &checks, &own_node).await
+        {
+            stop.cancel();
+            cluster.shutdown().await;
+            return Err(Error::ConsulAgentData(error));
         }
         tasks.spawn(local_state::run(local.clone(), stop.clone()));
         watches.start(&api, &config.watches);
@@ -351,6 +362,15 @@ fn secure_data_folder(config: &Config) {
         let error = &error as &dyn std::error::Error;
         warn!(folder = %folder.display(), error, "could not restrict the data directory to this user; it contains secrets");
     }
+}
+
+/// The files that a Consul agent left in the data directory. A server refuses those of a Consul server.
+fn consul_data(config: &Config) -> Result<Option<ConsulData>, Error> {
+    let Some(folder) = config.data_dir.as_ref().filter(|_| !config.dev) else { return Ok(None) };
+    if config.cluster.server && is_of_consul_server(folder) {
+        return Err(Error::ConsulServerData(folder.clone()));
+    }
+    ConsulData::find(folder).map_err(Error::ConsulAgentData)
 }
 
 /// Joins the `retry_join` members; stops the node after `retry_max` attempts.
