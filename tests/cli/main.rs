@@ -6,12 +6,14 @@
 mod acl;
 mod agent_watches;
 mod basics;
+mod bridge;
 mod completion;
 mod doctor;
 mod exec;
 mod exit_codes;
 mod facade;
 mod failures;
+mod import_consul;
 mod lock;
 mod mesh;
 mod migrate;

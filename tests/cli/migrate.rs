@@ -124,7 +124,8 @@ fn import_acl_objects(hides_secrets: bool) {
         assert!(dry.stdout.lines().any(|line| line == row), "{row}: {dry:?}");
     }
     let done = import("");
-    assert_eq!(done.code, 0, "{done:?}");
+    let code = if hides_secrets { 9 } else { 0 };
+    assert_eq!(done.code, code, "{done:?}");
     let read =
         |path: &str| target.http.request_as(Some(MANAGEMENT), "GET", path, b"").expect("the node responds").ok().json();
     assert_eq!(read("/v1/acl/policy/name/keys")["Rules"], "key_prefix \"a/\" { policy = \"write\" }");
@@ -136,5 +137,5 @@ fn import_acl_objects(hides_secrets: bool) {
     let secret = &read(&format!("/v1/acl/token/{accessor}"))["SecretID"];
     assert_eq!(*secret == token["SecretID"], !hides_secrets);
     let again = import("");
-    assert!(again.code == 0 && again.stderr.contains("0 rows were written"), "{again:?}");
+    assert!(again.code == code && again.stderr.contains("0 rows were written"), "{again:?}");
 }

@@ -5,6 +5,7 @@
 
 use std::fmt;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -163,8 +164,51 @@ impl ClientFlags {
                 return Err(Failure::usage(text));
             }
         }
-        let client = self.settings_or_env().build()?;
-        Ok(Api { client, datacenter: self.datacenter.clone(), stale: self.stale })
+        Api::new(self.settings_or_env(), self)
+    }
+}
+
+/// The flags for the connection to another cluster. The environment does not apply to it.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct SourceFlags {
+    /// Agent to copy from: HOST:PORT, http://…, https://… or unix:///PATH
+    #[arg(long, value_name = "ADDRESS")]
+    pub(crate) from: Option<String>,
+    /// ACL token for that agent
+    #[arg(long, value_name = "TOKEN")]
+    from_token: Option<Secret>,
+    /// File with the ACL token for that agent
+    #[arg(long, value_name = "FILE", conflicts_with = "from_token")]
+    from_token_file: Option<PathBuf>,
+    /// File with the CA certificates of that agent, PEM
+    #[arg(long, value_name = "FILE")]
+    from_ca_file: Option<PathBuf>,
+    /// Client certificate for that agent, PEM
+    #[arg(long, value_name = "FILE")]
+    from_client_cert: Option<PathBuf>,
+    /// Private key of that certificate, PEM
+    #[arg(long, value_name = "FILE")]
+    from_client_key: Option<PathBuf>,
+    /// Name that the certificate of that agent must have
+    #[arg(long, value_name = "NAME")]
+    from_tls_server_name: Option<String>,
+}
+
+impl SourceFlags {
+    /// Creates the client for a command. It does not connect yet.
+    pub(crate) fn api(self, command: &str) -> Result<Api, Failure> {
+        let from = self.from.filter(|from| !from.is_empty());
+        let flags = ClientFlags {
+            http_addr: Some(from.ok_or_else(|| Failure::usage(format!("{command} requires -from ADDRESS")))?),
+            token: self.from_token,
+            token_file: self.from_token_file,
+            ca_file: self.from_ca_file,
+            client_cert: self.from_client_cert,
+            client_key: self.from_client_key,
+            tls_server_name: self.from_tls_server_name,
+            ..ClientFlags::default()
+        };
+        Api::new(flags.settings(), &flags)
     }
 }
 
@@ -185,14 +229,25 @@ fn at(addresses: &str, token: Option<Secret>) -> ClientBuilder {
 pub(crate) struct Api {
     /// The SDK client, for locks and sessions.
     pub(crate) client: Client,
+    settings: Arc<ClientBuilder>,
     datacenter: Option<String>,
     stale: bool,
 }
 
 impl Api {
-    /// Creates the client of another agent.
-    pub(crate) fn at(address: &str, token: Option<Secret>) -> Result<Self, Failure> {
-        Ok(Self { client: at(address, token).build()?, datacenter: None, stale: false })
+    fn new(settings: ClientBuilder, flags: &ClientFlags) -> Result<Self, Failure> {
+        let client = settings.clone().build()?;
+        Ok(Self { client, settings: Arc::new(settings), datacenter: flags.datacenter.clone(), stale: flags.stale })
+    }
+
+    /// The same API with another token.
+    pub(crate) fn with_token(&self, secret: &str) -> Result<Self, Failure> {
+        Ok(Self { client: ClientBuilder::clone(&self.settings).token(secret).build()?, ..self.clone() })
+    }
+
+    /// The same API, with reads that the leader answers.
+    pub(crate) fn current(self) -> Self {
+        Self { stale: false, ..self }
     }
 
     /// The target with the parameters from the flags.

@@ -6,9 +6,9 @@ use crate::error::{CommandResult, ExitCodes, Failure, Kind};
 use crate::help::{man, with_examples};
 use crate::inventory::{checks, events, nodes};
 use crate::{
-    acl, catalog, cluster, completion, config_entry, confirm, connect, data_dir, debug, doctor, event, exec, grpc,
-    info, init, intention, keygen, keyring, kv, lock, login, maint, members, migrate, monitor, operator, resolve, rtt,
-    services, session, snapshot, status, tls, top, version, watch,
+    acl, bridge, catalog, cluster, completion, config_entry, confirm, connect, data_dir, debug, doctor, event, exec,
+    grpc, info, init, intention, keygen, keyring, kv, lock, login, maint, members, migrate, monitor, operator, resolve,
+    rtt, services, session, snapshot, status, tls, top, version, watch,
 };
 
 /// Service discovery and client-side load balancing: control node and command line
@@ -30,6 +30,9 @@ struct Cli {
 enum Command {
     /// Manage access control: tokens, policies, roles, auth methods
     Acl(acl::Acl),
+    /// Keep Consul and Callboard in step while hosts move
+    #[command(subcommand)]
+    Bridge(bridge::Bridge),
     /// List datacenters, nodes and services
     Catalog(catalog::Catalog),
     /// List and follow health checks, and show their history
@@ -139,6 +142,7 @@ pub(crate) fn run(matches: &ArgMatches, definition: clap::Command, exit_codes: E
     runtime.block_on(async {
         match command {
             Command::Acl(acl) => acl::run(acl).await,
+            Command::Bridge(bridge) => bridge::run(bridge).await,
             Command::Catalog(catalog) => catalog::run(catalog).await,
             Command::Checks(checks) => checks::run(checks).await,
             Command::Completion(completion) => completion::run(completion, definition, exit_codes).await,

@@ -5,6 +5,7 @@
 
 use callboard::http::ApiResponse as Answer;
 use callboard_node::host::child_process::ProgramError;
+use callboard_node::text::mask::mask;
 use http::StatusCode;
 
 /// The result of a command: its exit code, or an error.
@@ -103,6 +104,12 @@ impl Failure {
     pub(crate) fn hint(mut self, hint: impl Into<String>) -> Self {
         self.hint = Some(hint.into());
         self
+    }
+
+    /// The message and its causes in one line, without secrets.
+    pub(crate) fn line(&self) -> String {
+        let parts: Vec<&str> = std::iter::once(&self.text).chain(&self.causes).map(String::as_str).collect();
+        mask(&parts.join(": ")).replace('\n', " ")
     }
 
     /// An error response.

@@ -3,6 +3,7 @@
 
 mod absent;
 mod acl;
+mod bridge;
 mod catalog;
 mod certificate;
 mod check_output;

@@ -1,14 +1,19 @@
 //! The contents of a registry that can be copied to another one, and the difference between two. Pure.
 //!
-//! A row contains only what users have written: no indexes, no generated ids, no empty fields. So equal rows mean equal
-//! contents. As JSON, this is the file of `export`.
+//! A row contains only what users have written: no indexes and no empty fields. Generated ids are kept but not
+//! compared. As JSON, this is the file of `export`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use callboard_proto::check::SERF_HEALTH;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
+/// The name of the bridge's own node, service and check, and the metadata key that marks a mirrored node.
+pub(crate) const BRIDGE: &str = "callboard-bridge";
+/// The prefix of the bridge's own keys, which are never copied.
+pub(crate) const BRIDGE_KEYS: &str = "callboard-bridge/";
 /// The version of the document format.
 const FORMAT: u32 = 1;
 
@@ -56,6 +61,16 @@ impl RowKind {
         RowKind::Key,
     ];
 
+    /// Whether rows of this kind belong to access control.
+    pub(crate) fn is_acl(self) -> bool {
+        self <= RowKind::Token
+    }
+
+    /// Whether the registry generates an id for rows of this kind.
+    pub(crate) fn has_id(self) -> bool {
+        matches!(self, RowKind::Policy | RowKind::Role | RowKind::BindingRule | RowKind::Query)
+    }
+
     /// The name of the kind.
     pub(crate) fn as_str(self) -> &'static str {
         match self {
@@ -85,6 +100,21 @@ pub(crate) struct Row {
     pub(crate) value: Packed,
 }
 
+impl std::fmt::Display for Row {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{} {}", self.noun.as_str(), self.name)
+    }
+}
+
+/// The state of a key that is not copied.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct KeyState {
+    /// The index of its last change.
+    pub(crate) index: u64,
+    /// The session that holds its lock.
+    pub(crate) session: Option<String>,
+}
+
 /// A JSON value as text, which takes a tenth of the memory.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(from = "Value", into = "Value")]
@@ -112,7 +142,15 @@ impl From<Packed> for Value {
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct RegistryContents {
     rows: BTreeMap<(RowKind, String), Packed>,
-    /// The objects that could not be copied, with the reason.
+    /// The objects that are missing from the rows or incomplete, with the reason.
+    pub(crate) lost: BTreeSet<String>,
+    /// The indexes and locks of the keys.
+    pub(crate) keys: BTreeMap<String, KeyState>,
+    /// Whether access control is enabled and was read.
+    pub(crate) has_acl: bool,
+    /// Whether intentions are not config entries, as before Consul 1.9.
+    pub(crate) has_legacy_intentions: bool,
+    /// Notes on what no copy includes, such as locks.
     pub(crate) left: BTreeSet<String>,
     /// The nodes that run an agent, which keeps its own row.
     pub(crate) agents: BTreeSet<String>,
@@ -126,6 +164,8 @@ struct Document {
     rows: Vec<Row>,
     #[serde(default)]
     left: BTreeSet<String>,
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    lost: BTreeSet<String>,
 }
 
 /// How a row differs from the target.
@@ -137,7 +177,7 @@ pub(crate) enum Change {
     Changed,
     /// The target has the same contents.
     Same,
-    /// Only the target has the row; it is not changed.
+    /// Only the target has the row.
     Extra,
 }
 
@@ -147,7 +187,33 @@ impl RegistryContents {
         self.rows.insert((noun, name.into()), value.into());
     }
 
-    /// Notes something that cannot be copied.
+    /// The contents of a row.
+    pub(crate) fn get(&self, noun: RowKind, name: &str) -> Option<Value> {
+        self.rows.get(&(noun, name.to_owned())).map(Packed::unpack)
+    }
+
+    /// Removes a row.
+    pub(crate) fn remove(&mut self, noun: RowKind, name: &str) {
+        self.rows.remove(&(noun, name.to_owned()));
+    }
+
+    /// The names and contents of the rows of a kind.
+    pub(crate) fn of(&self, noun: RowKind) -> Vec<(String, Value)> {
+        let rows = self.rows.range((noun, String::new())..).take_while(|((kind, _), _)| *kind == noun);
+        rows.map(|((_, name), value)| (name.clone(), value.unpack())).collect()
+    }
+
+    /// The session that holds the lock of a key.
+    pub(crate) fn holder(&self, key: &str) -> Option<&str> {
+        self.keys.get(key)?.session.as_deref()
+    }
+
+    /// Notes an object that is missing from the rows or incomplete.
+    pub(crate) fn lose(&mut self, what: impl Into<String>) {
+        self.lost.insert(what.into());
+    }
+
+    /// Notes something that no copy includes.
     pub(crate) fn leave(&mut self, what: impl Into<String>) {
         self.left.insert(what.into());
     }
@@ -167,7 +233,8 @@ impl RegistryContents {
         let ours = self.rows.iter().map(|(key, value)| {
             let change = match target.rows.get(key) {
                 None => Change::Added,
-                Some(known) if comparable(key.0, known) == comparable(key.0, value) => Change::Same,
+                Some(known) if known == value => Change::Same,
+                Some(known) if comparable(key.0, known.unpack()) == comparable(key.0, value.unpack()) => Change::Same,
                 Some(_) => Change::Changed,
             };
             (change, row(key, value))
@@ -176,9 +243,15 @@ impl RegistryContents {
         ours.chain(theirs.map(|(key, value)| (Change::Extra, row(key, value)))).collect()
     }
 
-    /// Removes the rows of nodes that run an agent in the target, which keeps its own row. Instances on them are kept.
+    /// Removes the rows of nodes that run an agent in the target, which keeps its own row. Instances on them are kept,
+    /// unless the node is dead here: then the host has moved, and they are outdated.
     pub(crate) fn without_nodes(mut self, agents: &BTreeSet<String>) -> Self {
         for agent in agents {
+            let prefix = format!("{agent}/");
+            if self.get(RowKind::Check, &format!("{prefix}{SERF_HEALTH}")).is_some() {
+                let is_on_node = |noun| matches!(noun, RowKind::Service | RowKind::Check);
+                self.rows.retain(|(noun, name), _| !(is_on_node(*noun) && name.starts_with(&prefix)));
+            }
             if self.rows.remove(&(RowKind::Node, agent.clone())).is_some() {
                 self.left
                     .insert(format!("node {agent}: the target has an agent with this name, which keeps its own row"));
@@ -191,7 +264,12 @@ impl RegistryContents {
     pub(crate) fn document(&self) -> Result<String, serde_json::Error> {
         let rows =
             self.rows.iter().map(|((noun, name), value)| Row { noun: *noun, name: name.clone(), value: value.clone() });
-        let document = Document { callboard_export: FORMAT, rows: rows.collect(), left: self.left.clone() };
+        let document = Document {
+            callboard_export: FORMAT,
+            rows: rows.collect(),
+            left: self.left.clone(),
+            lost: self.lost.clone(),
+        };
         serde_json::to_string_pretty(&document)
     }
 
@@ -201,9 +279,12 @@ impl RegistryContents {
         if document.callboard_export != FORMAT {
             return Err(format!("unsupported format {}; accepted: {FORMAT}", document.callboard_export));
         }
-        let mut portable = Self { left: document.left, ..Self::default() };
+        let mut portable = Self { left: document.left, lost: document.lost, ..Self::default() };
         for row in document.rows {
             let name = row.name.clone();
+            if !row.value.unpack().is_object() {
+                return Err(format!("the value of {row} is not an object"));
+            }
             if portable.rows.insert((row.noun, row.name), row.value).is_some() {
                 return Err(format!("{} {name:?} occurs twice", row.noun.as_str()));
             }
@@ -212,14 +293,14 @@ impl RegistryContents {
     }
 }
 
-/// The part of a row that is compared. It leaves out what changes by itself (a check's output), what may be hidden
-/// (secrets), and defaults, which some versions omit.
-fn comparable(noun: RowKind, value: &Packed) -> Option<Value> {
-    let mut value = value.unpack();
+/// The part of a row that is compared. It leaves out what changes by itself (a check's output), generated ids,
+/// and defaults, which some versions omit.
+pub(crate) fn comparable(noun: RowKind, mut value: Value) -> Option<Value> {
     if let Some(members) = value.as_object_mut() {
         let passing: &[&str] = match noun {
             RowKind::Check => &["Output"],
-            RowKind::Token => &["SecretID"],
+            RowKind::Token => &["AccessorID"],
+            noun if noun.has_id() => &["ID"],
             _ => &[],
         };
         for member in passing {
@@ -252,6 +333,14 @@ fn without_defaults(value: &Value) -> Option<Value> {
 pub(crate) fn kept(value: &Value, members: &[&str]) -> Value {
     let kept = members.iter().filter_map(|name| Some(((*name).to_owned(), pruned(&value[*name])?)));
     Value::Object(kept.collect())
+}
+
+/// A row without the listed fields.
+pub(crate) fn without(mut value: Value, fields: &[&str]) -> Value {
+    if let Some(members) = value.as_object_mut() {
+        members.retain(|name, _| !fields.contains(&name.as_str()));
+    }
+    value
 }
 
 /// Removes empty fields; `None` if nothing is left.

@@ -1,48 +1,21 @@
 //! Reads the contents of a registry from a Callboard or Consul agent.
 //!
-//! Objects that cannot be read, or that an agent manages itself, are left out with a note. This file decides which
-//! fields of a row are copied.
+//! Objects that cannot be read, or that an agent manages itself, are left out with a note.
 
-use callboard_cluster::identity::CONSUL_SERVICE;
-use callboard_proto::api::kv::KvShown;
-use callboard_proto::check::SERF_HEALTH;
-use http::{Method, StatusCode};
-use serde_json::{Value, json};
+use std::collections::BTreeSet;
 
-use super::document::{RegistryContents, RowKind, kept};
+use callboard_proto::api::acl::HIDDEN;
+use http::Method;
+use serde_json::json;
+
+use super::access::AccessReader;
+use super::document::{BRIDGE_KEYS, KeyState, RegistryContents, RowKind, kept, pruned, without};
+use super::{hosts, intentions};
 use crate::client::{Api, PATIENCE, Target, decode, rows, success};
 use crate::error::Failure;
 use crate::output::text;
-use crate::progress::{Progress, Unit};
 
-/// The prefix of metadata keys that agents set themselves.
-const RESERVED: &str = "consul-";
-/// The placeholder for a hidden secret.
-const HIDDEN: &str = "<hidden>";
-/// The prefix of the ids of built-in policies, roles and tokens.
-const BUILT_IN: &str = "00000000-0000-0000-0000-0000000000";
-const NODE: [&str; 4] = ["Node", "Address", "TaggedAddresses", "Meta"];
-
-const SERVICE: [&str; 14] = [
-    "ID",
-    "Service",
-    "Tags",
-    "Address",
-    "TaggedAddresses",
-    "Meta",
-    "Port",
-    "Ports",
-    "SocketPath",
-    "Weights",
-    "EnableTagOverride",
-    "Kind",
-    "Proxy",
-    "Connect",
-];
-
-const CHECK: [&str; 9] = ["Node", "CheckID", "Name", "Status", "Notes", "Output", "ServiceID", "Type", "Definition"];
-const QUERY: [&str; 5] = ["Name", "Token", "Template", "Service", "DNS"];
-const LINKED: [&str; 5] = ["Policies", "Roles", "ServiceIdentities", "NodeIdentities", "TemplatedPolicies"];
+const QUERY: [&str; 6] = ["ID", "Name", "Token", "Template", "Service", "DNS"];
 
 /// The kinds of config entries, in an order in which they can be written.
 const KINDS: [&str; 19] = [
@@ -72,203 +45,117 @@ pub(crate) fn kind_order(kind: &str) -> usize {
     KINDS.iter().position(|known| *known == kind).unwrap_or(KINDS.len())
 }
 
-/// Reads the whole registry, but only the keys with the prefix.
-pub(crate) async fn read(api: &Api, what: &'static str, prefix: &str) -> Result<RegistryContents, Failure> {
-    let mut portable = RegistryContents::default();
-    catalog(api, what, &mut portable).await?;
-    keys(api, prefix, &mut portable).await?;
-    config(api, &mut portable).await?;
-    queries(api, &mut portable).await?;
-    access(api, &mut portable).await?;
-    Ok(portable)
+/// Reads one registry. Repeated reads skip keys, policies and tokens that have not changed.
+pub(crate) struct Reader<'a> {
+    api: &'a Api,
+    prefix: &'a str,
+    /// The keys, and the index at which they were read.
+    keys: (Option<String>, RegistryContents),
+    /// The kinds of config entries that the registry does not have.
+    unknown_kinds: BTreeSet<&'static str>,
+    pub(crate) access: AccessReader<'a>,
 }
 
-async fn catalog(api: &Api, what: &'static str, portable: &mut RegistryContents) -> Result<(), Failure> {
-    let doing = "Error reading the catalog";
-    let nodes = rows(api.json(doing, Target::new("/v1/catalog/nodes")).await?);
-    let mut progress = Progress::new(what, Some(nodes.len() as u64), Unit::Items);
-    for node in &nodes {
-        let name = text(node, "Node");
-        let on: Value = api.json(doing, Target::of("/v1/catalog/node/", &name)).await?;
-        let checks = rows(api.json(doing, Target::of("/v1/health/node/", &name)).await?);
-        let agent = checks.iter().any(|check| text(check, "CheckID") == SERF_HEALTH);
-        let instances: Vec<&Value> = on["Services"]
-            .as_object()
-            .into_iter()
-            .flat_map(|rows| rows.values())
-            .filter(|row| text(row, "Service") != CONSUL_SERVICE)
-            .collect();
-        let checks: Vec<&Value> = checks.iter().filter(|check| text(check, "CheckID") != SERF_HEALTH).collect();
-        progress.add(1);
-        if agent {
-            portable.agents.insert(name.clone());
-            if instances.is_empty() && checks.is_empty() {
-                // A node without services only runs an agent.
+impl<'a> Reader<'a> {
+    /// Only the keys with the prefix are read.
+    pub(crate) fn new(api: &'a Api, prefix: &'a str) -> Self {
+        let keys = (None, RegistryContents::default());
+        Self { api, prefix, keys, unknown_kinds: BTreeSet::new(), access: AccessReader::new(api) }
+    }
+
+    /// Reads the data and the catalog, without the mirrors of a bridge.
+    pub(crate) async fn everything(&mut self) -> Result<RegistryContents, Failure> {
+        let hosts = hosts::read(self.api).await?;
+        let mut contents = self.data().await?;
+        for host in hosts.values().filter(|host| !host.is_mirror()) {
+            let name = &host.name;
+            if host.has_agent {
+                contents.agents.insert(name.clone());
+                if host.services.is_empty() && host.checks.is_empty() {
+                    // A node without services only runs an agent.
+                    continue;
+                }
+                contents.leave(format!("node {name}: its health is copied as it is now, until its agent moves"));
+            }
+            host.put_into(&mut contents);
+        }
+        Ok(contents)
+    }
+
+    /// Reads everything but the catalog.
+    pub(crate) async fn data(&mut self) -> Result<RegistryContents, Failure> {
+        let mut contents = self.keys().await?;
+        self.config(&mut contents).await?;
+        self.queries(&mut contents).await?;
+        self.access.read(&mut contents).await?;
+        Ok(contents)
+    }
+
+    async fn keys(&mut self) -> Result<RegistryContents, Failure> {
+        let target = Target::of("/v1/kv/", self.prefix);
+        let top = target.clone().flag("keys", true).parameter("separator", "/");
+        let index = self.api.ask(Method::GET, top, "", PATIENCE).await?.header("x-consul-index").map(str::to_owned);
+        if index.is_none() || index != self.keys.0 {
+            let found = self.api.json_if("Error reading keys", target.flag("recurse", true)).await?;
+            let mut contents = RegistryContents::default();
+            for row in rows(found.unwrap_or_default()) {
+                let (key, session) = (text(&row, "Key"), Some(text(&row, "Session")).filter(|id| !id.is_empty()));
+                if key.starts_with(BRIDGE_KEYS) {
+                    continue;
+                }
+                if let Some(session) = &session {
+                    contents.leave(format!("key {key}: locked by session {session}; copied without the lock"));
+                }
+                contents.put(RowKind::Key, &key, json!({"Flags": row["Flags"], "Value": text(&row, "Value")}));
+                contents.keys.insert(key, KeyState { index: row["ModifyIndex"].as_u64().unwrap_or_default(), session });
+            }
+            self.keys = (index, contents);
+        }
+        Ok(self.keys.1.clone())
+    }
+
+    async fn config(&mut self, contents: &mut RegistryContents) -> Result<(), Failure> {
+        for kind in KINDS {
+            if self.unknown_kinds.contains(kind) {
                 continue;
             }
-        }
-        let mut row = kept(node, &NODE);
-        if let Some(meta) = row["Meta"].as_object_mut() {
-            meta.retain(|key, _| !key.starts_with(RESERVED));
-            if meta.is_empty() {
-                row.as_object_mut().map(|row| row.remove("Meta"));
+            let answer = self.api.ask(Method::GET, Target::of("/v1/config/", kind), "", PATIENCE).await?;
+            if !answer.status.is_success()
+                && String::from_utf8_lossy(&answer.body).contains("invalid config entry kind")
+            {
+                self.unknown_kinds.insert(kind);
+                continue;
             }
-        }
-        portable.put(RowKind::Node, name.as_str(), row);
-        for instance in instances {
-            portable.put(RowKind::Service, format!("{name}/{}", text(instance, "ID")), kept(instance, &SERVICE));
-        }
-        for check in checks {
-            let id = text(check, "CheckID");
-            if agent {
-                portable.leave(format!(
-                    "check {name}/{id}: copied with its last status; no agent runs it until its service registers again"
-                ));
-            }
-            portable.put(RowKind::Check, format!("{name}/{id}"), kept(check, &CHECK));
-        }
-    }
-    progress.end();
-    Ok(())
-}
-
-async fn keys(api: &Api, prefix: &str, portable: &mut RegistryContents) -> Result<(), Failure> {
-    let target = Target::of("/v1/kv/", prefix).flag("recurse", true);
-    let found: Option<Vec<KvShown>> = api.json_if("Error reading keys", target).await?;
-    for row in found.unwrap_or_default() {
-        if !row.session.is_empty() {
-            portable.leave(format!("key {}: locked by session {}; copied without the lock", row.key, row.session));
-        }
-        let value = json!({"Flags": row.flags, "Value": row.value.as_deref().unwrap_or_default()});
-        portable.put(RowKind::Key, &*row.key, value);
-    }
-    Ok(())
-}
-
-/// Reads a list; `None`, with a note, if the agent does not support it or does not allow it.
-async fn list(
-    api: &Api,
-    what: &str,
-    path: &str,
-    portable: &mut RegistryContents,
-) -> Result<Option<Vec<Value>>, Failure> {
-    let answer = api.ask(Method::GET, Target::new(path), "", PATIENCE).await?;
-    match answer.status {
-        StatusCode::UNAUTHORIZED => {
-            portable.leave(format!("{what}: access control is disabled on the source"));
-            return Ok(None);
-        }
-        StatusCode::FORBIDDEN => {
-            portable.leave(format!("{what}: {}", String::from_utf8_lossy(&answer.body).trim()));
-            return Ok(None);
-        }
-        StatusCode::NOT_FOUND => return Ok(None),
-        _ => {}
-    }
-    let doing = format!("Error reading {what}");
-    decode::<Value>(&doing, &success(&doing, answer)?).map(rows).map(Some)
-}
-
-async fn config(api: &Api, portable: &mut RegistryContents) -> Result<(), Failure> {
-    for kind in KINDS {
-        let answer = api.ask(Method::GET, Target::of("/v1/config/", kind), "", PATIENCE).await?;
-        let unknown =
-            !answer.status.is_success() && String::from_utf8_lossy(&answer.body).contains("invalid config entry kind");
-        if unknown {
-            continue;
-        }
-        let doing = format!("Error reading config entries of kind {kind}");
-        for mut row in rows(decode(&doing, &success(&doing, answer)?)?) {
-            let name = text(&row, "Name");
-            if let Some(members) = row.as_object_mut() {
-                for given in ["CreateIndex", "ModifyIndex", "Hash", "Partition", "Namespace", "Status"] {
-                    members.remove(given);
+            let doing = format!("Error reading config entries of kind {kind}");
+            for row in rows(decode(&doing, &success(&doing, answer)?)?) {
+                let row = without(row, &["CreateIndex", "ModifyIndex", "Hash", "Partition", "Namespace", "Status"]);
+                if kind == intentions::KIND {
+                    intentions::put(contents, row);
+                } else if let Some(row) = pruned(&row) {
+                    contents.put(RowKind::Config, format!("{kind}/{}", text(&row, "Name")), row);
                 }
             }
-            if let Some(row) = super::document::pruned(&row) {
-                portable.put(RowKind::Config, format!("{kind}/{name}"), row);
+        }
+        if self.unknown_kinds.contains(intentions::KIND) {
+            intentions::read_legacy(self.api, contents).await?;
+        }
+        Ok(())
+    }
+
+    async fn queries(&self, contents: &mut RegistryContents) -> Result<(), Failure> {
+        for query in rows(self.api.json("Error reading prepared queries", Target::new("/v1/query")).await?) {
+            let (id, name) = (text(&query, "ID"), text(&query, "Name"));
+            let mut row = kept(&query, &QUERY);
+            if !text(&query, "Session").is_empty() {
+                contents.lose(format!("query {id} {name:?}: bound to a session, which is not copied"));
+                continue;
             }
+            if row["Token"] == HIDDEN {
+                contents.lose(format!("query {id} {name:?}: its token is not readable"));
+                row = without(row, &["Token"]);
+            }
+            contents.put(RowKind::Query, if name.is_empty() { id } else { name }, row);
         }
+        Ok(())
     }
-    Ok(())
-}
-
-async fn queries(api: &Api, portable: &mut RegistryContents) -> Result<(), Failure> {
-    let Some(found) = list(api, "prepared queries", "/v1/query", portable).await? else { return Ok(()) };
-    for query in found {
-        let (id, name) = (text(&query, "ID"), text(&query, "Name"));
-        let mut row = kept(&query, &QUERY);
-        if !text(&query, "Session").is_empty() {
-            portable.leave(format!("query {id} {name:?}: bound to a session, which is not copied"));
-            continue;
-        }
-        if text(&row, "Token") == HIDDEN {
-            portable.leave(format!("query {id} {name:?}: copied without its token, which is not readable"));
-            row.as_object_mut().map(|row| row.remove("Token"));
-        }
-        // A query without a name is identified by its service.
-        let key = if name.is_empty() { format!("({})", row["Service"]) } else { name };
-        portable.put(RowKind::Query, key, row);
-    }
-    Ok(())
-}
-
-/// Replaces ids in links by names, because ids differ between registries.
-fn by_name(row: &mut Value) {
-    for member in ["Policies", "Roles"] {
-        let Some(list) = row[member].as_array() else { continue };
-        let names: Vec<Value> = list.iter().map(|link| json!({"Name": text(link, "Name")})).collect();
-        row[member] = json!(names);
-    }
-}
-
-async fn access(api: &Api, portable: &mut RegistryContents) -> Result<(), Failure> {
-    let doing = "Error reading access control";
-    let Some(policies) = list(api, "policies", "/v1/acl/policies", portable).await? else { return Ok(()) };
-    let own = |row: &&Value, member: &str| !text(row, member).starts_with(BUILT_IN);
-    for policy in policies.iter().filter(|row| own(row, "ID")) {
-        let whole: Value = api.json(doing, Target::of("/v1/acl/policy/", &text(policy, "ID"))).await?;
-        let row = kept(&whole, &["Name", "Description", "Rules", "Datacenters"]);
-        portable.put(RowKind::Policy, text(policy, "Name"), row);
-    }
-    let members = [&["Name", "Description"], &LINKED[..]].concat();
-    for role in list(api, "roles", "/v1/acl/roles", portable).await?.unwrap_or_default() {
-        let mut row = kept(&role, &members);
-        by_name(&mut row);
-        portable.put(RowKind::Role, text(&role, "Name"), row);
-    }
-    let methods = list(api, "auth methods", "/v1/acl/auth-methods", portable).await?.unwrap_or_default();
-    for method in methods {
-        let name = text(&method, "Name");
-        let whole: Value = api.json(doing, Target::of("/v1/acl/auth-method/", &name)).await?;
-        let members = ["Name", "Type", "DisplayName", "Description", "MaxTokenTTL", "TokenLocality", "Config"];
-        portable.put(RowKind::AuthMethod, name, kept(&whole, &members));
-    }
-    for rule in list(api, "binding rules", "/v1/acl/binding-rules", portable).await?.unwrap_or_default() {
-        let row = kept(&rule, &["AuthMethod", "Description", "BindType", "BindName", "Selector"]);
-        portable.put(RowKind::BindingRule, row.to_string(), row);
-    }
-    let tokens = list(api, "tokens", "/v1/acl/tokens", portable).await?.unwrap_or_default();
-    let members = [&["AccessorID", "SecretID", "Description", "Local", "ExpirationTime"], &LINKED[..]].concat();
-    for token in tokens.iter().filter(|row| own(row, "AccessorID")) {
-        let id = text(token, "AccessorID");
-        let whole: Value = api.json(doing, Target::of("/v1/acl/token/", &id)).await?;
-        let secret = text(&whole, "SecretID");
-        if !text(&whole, "AuthMethod").is_empty() {
-            portable.leave(format!("token {id}: created by a login; its user must log in again"));
-            continue;
-        }
-        if text(&whole, "Description") == "Initial Management Token" {
-            portable.leave(format!("token {id}: each cluster creates it from its own acl.tokens.initial_management"));
-            continue;
-        }
-        let mut row = kept(&whole, &members);
-        by_name(&mut row);
-        if secret.is_empty() || secret == HIDDEN {
-            portable.leave(format!("token {id}: its secret is not readable"));
-            row.as_object_mut().map(|row| row.remove("SecretID"));
-        }
-        portable.put(RowKind::Token, id, row);
-    }
-    Ok(())
 }

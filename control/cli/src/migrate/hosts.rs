@@ -1,0 +1,164 @@
+//! Reads and writes the catalog, node by node.
+
+use std::collections::BTreeMap;
+
+use callboard_cluster::identity::CONSUL_SERVICE;
+use callboard_proto::check::SERF_HEALTH;
+use serde_json::{Value, json};
+
+use super::document::{BRIDGE, Change, RegistryContents, Row, RowKind, kept, without};
+use crate::client::{Api, Target, rows};
+use crate::error::Failure;
+use crate::output::text;
+
+/// The prefix of metadata keys and address names that a registry sets itself.
+const RESERVED: &str = "consul-";
+const NODE: [&str; 4] = ["Node", "Address", "TaggedAddresses", "Meta"];
+
+const SERVICE: [&str; 14] = [
+    "ID",
+    "Service",
+    "Tags",
+    "Address",
+    "TaggedAddresses",
+    "Meta",
+    "Port",
+    "Ports",
+    "SocketPath",
+    "Weights",
+    "EnableTagOverride",
+    "Kind",
+    "Proxy",
+    "Connect",
+];
+
+const CHECK: [&str; 9] = ["Node", "CheckID", "Name", "Status", "Notes", "Output", "ServiceID", "Type", "Definition"];
+
+/// Hosts by their names in lower case.
+pub(crate) type Hosts = BTreeMap<String, Host>;
+
+/// A node with its instances and checks.
+#[derive(Debug, Clone)]
+pub(crate) struct Host {
+    pub(crate) name: String,
+    pub(crate) node: Value,
+    /// By id.
+    pub(crate) services: BTreeMap<String, Value>,
+    /// By id. `serfHealth` is among them only while it fails.
+    pub(crate) checks: BTreeMap<String, Value>,
+    pub(crate) has_agent: bool,
+    pub(crate) is_server: bool,
+}
+
+impl Host {
+    fn parse(mut found: Value) -> Host {
+        let by_id = |list: Value, id: &str, fields: &[&str]| -> BTreeMap<String, Value> {
+            let own = rows(list).into_iter().filter(|row| row["ID"] != BRIDGE && row["ServiceID"] != BRIDGE);
+            own.map(|row| (text(&row, id), kept(&unreserved(row, "TaggedAddresses"), fields))).collect()
+        };
+        let mut services = by_id(found["Services"].take(), "ID", &SERVICE);
+        let mut checks = by_id(found["Checks"].take(), "CheckID", &CHECK);
+        let is_server = services.remove(CONSUL_SERVICE).is_some();
+        let has_agent = checks.contains_key(SERF_HEALTH) && !text(&found, "ID").is_empty();
+        checks.retain(|id, check| id != SERF_HEALTH || check["Status"] != "passing");
+        let node = kept(&unreserved(found, "Meta"), &NODE);
+        Host { name: text(&node, "Node"), node, services, checks, has_agent, is_server }
+    }
+
+    /// Whether an agent runs on the node, and responds.
+    pub(crate) fn is_alive(&self) -> bool {
+        self.has_agent && !self.checks.contains_key(SERF_HEALTH)
+    }
+
+    /// Whether the bridge wrote the node, and no agent has taken it over.
+    pub(crate) fn is_mirror(&self) -> bool {
+        !self.has_agent && !self.node["Meta"][BRIDGE].is_null()
+    }
+
+    /// Adds the rows of the host, under its present name.
+    pub(crate) fn put_into(&self, contents: &mut RegistryContents) {
+        let name = &self.name;
+        let named = |row: &Value| {
+            let mut row = row.clone();
+            row["Node"] = json!(name);
+            row
+        };
+        contents.put(RowKind::Node, name, named(&self.node));
+        for (id, service) in &self.services {
+            contents.put(RowKind::Service, format!("{name}/{id}"), service.clone());
+        }
+        for (id, check) in &self.checks {
+            contents.put(RowKind::Check, format!("{name}/{id}"), named(check));
+        }
+    }
+}
+
+fn unreserved(mut row: Value, field: &str) -> Value {
+    if let Some(Value::Object(map)) = row.get_mut(field) {
+        map.retain(|key, _| !key.starts_with(RESERVED));
+    }
+    row
+}
+
+/// Reads the catalog in one request, so that instances and checks are of one moment.
+pub(crate) async fn read(api: &Api) -> Result<Hosts, Failure> {
+    let nodes = rows(api.json("Error reading the catalog", Target::new("/v1/internal/ui/nodes")).await?);
+    let own = nodes.into_iter().filter(|node| node.is_object() && text(node, "PeerName").is_empty());
+    Ok(own.map(Host::parse).filter(|host| host.name != BRIDGE).map(|host| (host.name.to_lowercase(), host)).collect())
+}
+
+/// The node of a row of the catalog, and its instance; empty for rows of the node itself.
+pub(crate) fn place(row: &Row) -> (String, String) {
+    let value = row.value.unpack();
+    if row.noun != RowKind::Service {
+        return (text(&value, "Node"), text(&value, "ServiceID"));
+    }
+    let id = text(&value, "ID");
+    (row.name.strip_suffix(&format!("/{id}")).unwrap_or_default().to_owned(), id)
+}
+
+/// Applies the changes of one [`place`]. An instance is written with its checks, so that it never passes for lack of them.
+pub(super) async fn write(api: &Api, node: &str, changes: &[&(Change, Row)]) -> Result<(), Failure> {
+    let mut body = json!({"Node": node, "SkipNodeUpdate": true});
+    let (mut checks, mut removals) = (Vec::new(), Vec::new());
+    for (change, row) in changes.iter().copied() {
+        let value = row.value.unpack();
+        match (change, row.noun) {
+            (Change::Extra, RowKind::Node) => return remove_node(api, node).await,
+            (Change::Extra, RowKind::Service) => {
+                return deregister(api, &json!({"Node": node, "ServiceID": value["ID"]})).await;
+            }
+            (Change::Extra, _) => removals.push(json!({"Node": node, "CheckID": value["CheckID"]})),
+            (_, RowKind::Node) => {
+                body = without(value.clone(), &["Meta"]);
+                body["NodeMeta"] = value["Meta"].clone();
+            }
+            (_, RowKind::Service) => body["Service"] = value,
+            _ => checks.push(value),
+        }
+    }
+    if removals.len() < changes.len() {
+        body["Checks"] = json!(checks);
+        api.put_json("registering", Target::new("/v1/catalog/register"), &body).await?;
+    }
+    for removal in &removals {
+        deregister(api, removal).await?;
+    }
+    Ok(())
+}
+
+/// Removes a node, an instance or a check.
+pub(crate) async fn deregister(api: &Api, body: &Value) -> Result<(), Failure> {
+    api.put_json("deregistering", Target::new("/v1/catalog/deregister"), body).await.map(drop)
+}
+
+/// Removes a node, unless an agent has taken it over meanwhile.
+async fn remove_node(api: &Api, name: &str) -> Result<(), Failure> {
+    let found: Value = api.json("deregistering", Target::of("/v1/catalog/node/", name)).await?;
+    if found["Node"]["ID"] == "" {
+        let node = kept(&found["Node"], &["Node", "Address", "ModifyIndex"]);
+        let body = json!([{"Node": {"Verb": "delete-cas", "Node": node}}]);
+        api.put_json("deregistering", Target::new("/v1/txn"), &body).await?;
+    }
+    Ok(())
+}
