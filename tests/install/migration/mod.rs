@@ -1,0 +1,179 @@
+//! Rehearses the page "Migrate from Consul" with a real Consul, under constant lookups on both sides.
+
+mod stage;
+
+use std::collections::BTreeSet;
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::thread;
+use std::time::Duration;
+
+use callboard_tests::http::Http;
+use callboard_tests::wait;
+use serde_json::json;
+
+use stage::{Host, LIMIT, Stage};
+
+/// How long the other side may show a dead instance as passing.
+const LAG: Duration = Duration::from_secs(5);
+
+/// The ports of the passing instances, for the anonymous token.
+fn passing(side: Http, service: &str) -> BTreeSet<u64> {
+    let rows = Http::new(side.address).get(&format!("/v1/health/service/{service}?passing")).ok().json();
+    rows.as_array().into_iter().flatten().filter_map(|row| row["Service"]["Port"].as_u64()).collect()
+}
+
+fn dies(own: Http, other: Http, service: &str, port: u64) {
+    wait::until_true("its own side to notice", LIMIT, || !passing(own, service).contains(&port));
+    wait::until_true("the other side to follow", LAG, || !passing(other, service).contains(&port));
+}
+
+/// Creates a token with a policy of its own. Returns its path and secret.
+fn token(side: Http, name: &str, rules: &str) -> (String, String) {
+    side.put_json("/v1/acl/policy", &json!({"Name": name, "Rules": rules}));
+    let token = side.put_json("/v1/acl/token", &json!({"Policies": [{"Name": name}]})).json();
+    let field = |name: &str| token[name].as_str().expect("a token has it").to_owned();
+    (format!("/v1/acl/token/{}", field("AccessorID")), field("SecretID"))
+}
+
+fn may_read(side: Http, secret: &str, key: &str) -> bool {
+    side.request_as(Some(secret), "GET", &format!("/v1/kv/{key}"), b"").expect("the agent responds").status == 200
+}
+
+/// Both servers, with keys and an external service in Consul, where the anonymous token may look up services.
+fn stage() -> Stage {
+    let stage = Stage::new();
+    let consul = stage.consul.http;
+    token(consul, "lookups", "node_prefix \"\" { policy = \"read\" }\nservice_prefix \"\" { policy = \"read\" }");
+    consul.put_json("/v1/acl/token/00000000-0000-0000-0000-000000000002", &json!({"Policies": [{"Name": "lookups"}]}));
+    consul.put_json(
+        "/v1/catalog/register",
+        &json!({"Node": "db", "Address": "127.0.0.9", "Service": {"Service": "db", "Port": 9}}),
+    );
+    for key in ["app", "private"] {
+        let _ = consul.put(&format!("/v1/kv/{key}"), "1").ok();
+    }
+    stage
+}
+
+/// Starts Consul on a host, and registers `web`, `job` and, in maintenance mode, `idle` over HTTP.
+fn host(stage: &Stage, port: u64) -> Host {
+    let name = format!("h{port}");
+    let rules = format!("node \"{name}\" {{ policy = \"write\" }}\nservice_prefix \"\" {{ policy = \"read\" }}");
+    let mut host = Host::new(&name, &json!({"agent": token(stage.consul.http, &name, &rules).1}));
+    host.agent = Some(stage.start(&host, "consul agent", ""));
+    host.until_registered();
+    for service in [
+        json!({"Name": "web", "Port": port, "Check": {"TCP": stage.consul.http.address, "Interval": "1s"}}),
+        json!({"Name": "job", "Port": port, "Check": {"TTL": "10m"}}),
+        json!({"Name": "idle", "Port": port, "Connect": {"SidecarService": {"Check": {"TTL": "10m"}}}}),
+    ] {
+        host.http.put_json("/v1/agent/service/register", &service);
+    }
+    for path in ["check/pass/service:job", "service/maintenance/idle?enable=true"] {
+        let _ = host.http.put(&format!("/v1/agent/{path}"), "").ok();
+    }
+    host
+}
+
+/// Looks up `web` and reads with a token on both sides, until the returned function is called.
+fn constant_lookups(stage: &Stage, secret: String) -> impl FnOnce() + use<> {
+    let sides = [&stage.consul, &stage.callboard].map(|side| (side.name.clone(), side.http, side.dns));
+    let (stop, stopped) = mpsc::channel::<()>();
+    let lookups = thread::spawn(move || {
+        while stopped.recv_timeout(Duration::from_millis(50)) == Err(RecvTimeoutError::Timeout) {
+            for (name, http, dns) in &sides {
+                assert_eq!(passing(*http, "web"), [1, 2, 3].into(), "HTTP at {name}");
+                let ports: BTreeSet<u16> = dns.services("web.service.consul").iter().map(|(port, _)| *port).collect();
+                assert_eq!(ports, [1, 2, 3].into(), "DNS at {name}");
+                assert!(may_read(*http, &secret, "app") && !may_read(*http, &secret, "private"), "rights at {name}");
+            }
+        }
+    });
+    move || {
+        drop(stop);
+        lookups.join().expect("no lookup has failed");
+    }
+}
+
+#[test]
+#[ignore = "needs Consul: cargo verify"]
+fn three_hosts_move_and_one_moves_back_without_a_missed_lookup() {
+    let stage = stage();
+    let [consul, callboard] = stage.sides();
+    let [mut first, mut second, mut third] = [1, 2, 3].map(|port| host(&stage, port));
+    let reader = |side, name| token(side, name, r#"key "app" { policy = "read" }"#);
+    let revocation_arrives = |leader: Http, name| {
+        let (path, secret) = reader(leader, name);
+        stage.bridge("status");
+        assert!(stage.sides().iter().all(|side| may_read(*side, &secret, "app")));
+        let _ = leader.delete(&path).ok();
+        stage.bridge("status");
+        assert!(stage.sides().iter().all(|side| !may_read(*side, &secret, "app")));
+    };
+    let (_, secret) = reader(consul, "app");
+    wait::until_true("all instances", LIMIT, || passing(consul, "web").len() == 3);
+    stage.run(&stage.callboard, "callboard import", "");
+    let mut bridge = stage.start(&stage.callboard, "callboard bridge consul", "");
+    revocation_arrives(consul, "early");
+    let end_lookups = constant_lookups(&stage, secret);
+
+    let id = |side: Http| side.get("/v1/catalog/node/h1").json()["Node"]["ID"].clone();
+    let before = id(consul);
+    stage.replace(&mut first, Some("consul leave"), "callboard agent");
+    assert_eq!(id(callboard), before);
+    let _ = third.http.put("/v1/agent/check/fail/service:job", "").ok();
+    dies(consul, callboard, "job", 3);
+    stage.replace(&mut second, None, "callboard agent");
+    stage.replace(&mut third, Some("consul leave"), "callboard agent");
+    stage.bridge("cutover");
+    callboard.put_json(
+        "/v1/config",
+        &json!({"Kind": "service-intentions", "Name": "db", "Sources": [{"Name": "web", "Action": "allow"}]}),
+    );
+    revocation_arrives(callboard, "late");
+    assert_eq!(consul.get("/v1/connect/intentions").json()[0]["SourceName"], "web");
+    stage.until_moves_end();
+    for side in stage.sides() {
+        assert_eq!((passing(side, "job"), passing(side, "idle")), ([1, 2].into(), [].into()));
+    }
+    assert_eq!(first.http.get("/v1/agent/services").json().as_object().map(serde_json::Map::len), Some(4));
+
+    stage.replace(&mut first, Some("callboard leave"), "consul agent");
+    stage.until_moves_end();
+    assert_eq!(id(consul), before);
+    stage.bridge("status");
+    end_lookups();
+
+    (first.agent, second.agent) = (None, None);
+    thread::scope(|scope| {
+        scope.spawn(|| dies(consul, callboard, "web", 1));
+        dies(callboard, consul, "web", 2);
+    });
+    stage.bridge("finish");
+    assert!(bridge.0.wait(LIMIT).success());
+    assert_eq!((passing(callboard, "web"), passing(callboard, "db")), ([3].into(), [9].into()));
+    for path in ["/v1/internal/ui/nodes", "/v1/kv/?keys"] {
+        wait::until_true("the bridge's rows to go", LIMIT, || !callboard.get(path).text().contains("callboard-bridge"));
+    }
+}
+
+#[test]
+#[ignore = "needs Consul: cargo verify"]
+fn the_mirrors_of_a_killed_bridge_become_critical_on_both_sides() {
+    let stage = stage();
+    let [consul, callboard] = stage.sides();
+    callboard.put_json("/v1/agent/service/register", &json!({"Name": "db", "Port": 8}));
+    let mut bridge = stage.start(&stage.callboard, "callboard bridge consul", "");
+    stage.bridge("status");
+    let seen = || stage.sides().map(|side| Vec::from_iter(passing(side, "db")));
+    assert_eq!(seen(), [[8, 9], [8, 9]]);
+    let address = bridge.0.stderr().split('/').nth(2).and_then(|text| text.parse().ok()).expect("an address");
+    assert!(Http::new(address).get("/metrics").text().contains("callboard_bridge_hosts{side=\"consul\"} 2\n"));
+    bridge.0.kill();
+    wait::until_true("the watchdogs", LIMIT, || seen() == [[9], [8]]);
+    consul.put_json("/v1/catalog/deregister", &json!({"Node": "db"}));
+    let _bridge = stage.start(&stage.callboard, "callboard bridge consul", "");
+    stage.bridge("status");
+    assert_eq!(seen(), [[8], [8]]);
+    assert_eq!(callboard.get("/v1/catalog/node/db").json(), json!(null));
+}
