@@ -33,7 +33,7 @@ fn import_keeps_all_rights_and_lists_what_it_cannot_copy() {
         &json!({"ID": "old", "Type": "client", "Rules": "key \"a\" { policy = \"read\" }"}),
     );
     wait::until_true("an accessor id", LONG, || !from.get("/v1/acl/tokens").text().contains(r#""AccessorID": """#));
-    let query = post("/v1/query", json!({"Service": {"Service": "db"}}));
+    let query = post("/v1/query", json!({"Name": "near", "Service": {"Service": "db"}}));
     post("/v1/connect/intentions", json!({"SourceName": "*", "DestinationName": "db", "Action": "allow"}));
     post("/v1/connect/intentions", json!({"SourceName": "web", "DestinationName": "db", "Action": "deny"}));
     from.put_json("/v1/config", &json!({"Kind": "service-resolver", "Name": "db", "ConnectTimeout": "90s"}));
