@@ -17,6 +17,7 @@ pub mod config_services;
 pub mod connect;
 pub mod consul_data;
 pub mod copies;
+pub mod datacenter_report;
 pub mod dns;
 pub mod event;
 pub mod exec;

@@ -101,7 +101,11 @@ fn peers(call: &Call<'_>) -> Result<Response, Failure> {
 pub(crate) fn metrics(call: &Call<'_>) -> Result<Response, Failure> {
     call.permit(Resource::Agent, call.api.identity.node_name.as_str(), Level::Read)?;
     call.api.telemetry.set_presences(call.api.checks.presences());
-    let body = call.api.telemetry.render(&call.api.cluster);
+    let datacenters = match call.api.cluster.is_agent() {
+        true => Vec::new(),
+        false => callboard_node::datacenter_report::report(&call.api.copies, &call.api.replication),
+    };
+    let body = call.api.telemetry.render(&call.api.cluster, &datacenters);
     let mut response = reply::text(http::StatusCode::OK, body);
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8"));
     Ok(response)

@@ -11,7 +11,7 @@ use std::time::Instant;
 use callboard_cluster::Cluster;
 use callboard_cluster::timings::Timings;
 use http::Response;
-use prometheus_client::encoding::text::encode;
+use prometheus_client::encoding::text::{encode, encode_registry};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
@@ -22,6 +22,7 @@ use super::naming::Naming;
 use super::operations::{OPERATIONS, operation};
 use super::server_metrics::ServerMetrics;
 use super::xds::XdsMetrics;
+use crate::datacenter_report::DatacenterReport;
 use crate::dns::DnsCounters;
 
 const CLASSES: [&str; 5] = ["1xx", "2xx", "3xx", "4xx", "5xx"];
@@ -184,10 +185,11 @@ impl Telemetry {
 
     /// The Prometheus text.
     #[must_use]
-    pub fn render(&self, cluster: &Cluster) -> String {
+    pub fn render(&self, cluster: &Cluster, datacenters: &[DatacenterReport]) -> String {
         self.state.read(cluster, &self.dns);
         let mut text = String::with_capacity(16 * 1024);
-        if encode(&mut text, &self.series).is_err() {
+        let remote = encode_registry(&mut text, &super::datacenters::series(datacenters));
+        if remote.and_then(|()| encode(&mut text, &self.series)).is_err() {
             // Writing to a String cannot fail; if it did, the operator would see this line.
             let _ = writeln!(text, "# encoding failed");
         }

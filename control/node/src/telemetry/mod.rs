@@ -1,6 +1,7 @@
 //! Metrics of this node, in its own Prometheus format and in Consul's formats, read or sent.
 
 mod consul;
+mod datacenters;
 mod follow;
 mod metrics;
 mod naming;

@@ -171,6 +171,7 @@ pub(super) const REQUESTS: &[(&str, &str, &str, Wait)] = &[
     ("GET", "/v1/operator/autopilot/configuration", "", Never),
     ("GET", "/v1/operator/autopilot/health", "", Never),
     ("GET", "/v1/operator/autopilot/state", "", Never),
+    ("GET", "/v1/operator/datacenters", "", Never),
     ("GET", "/v1/operator/keyring", "", Never),
     ("GET", "/v1/operator/raft/configuration", "", Never),
     ("GET", "/v1/operator/usage", "", Index),

@@ -1,14 +1,23 @@
-//! `/v1/operator/datacenters…`: the choice of the primary.
+//! `/v1/operator/datacenters…`: the state of links, and the choice of the primary.
 
+use callboard_node::datacenter_report::{DatacenterReport, report};
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::query::parse_bool;
 
 use crate::reply::{self, Failure, Response};
 use crate::request::Call;
-use crate::route::{Route, put};
+use crate::route::{Route, get, put};
 use crate::route_schema::*;
 
 pub(crate) const ROUTES: &[Route] = &[
+    Route {
+        path: "/v1/operator/datacenters",
+        operations: &[get("List the datacenters with links, copies and replication", |call| {
+            Box::pin(std::future::ready(list(call)))
+        })
+        .returns(schema_of::<Vec<DatacenterReport>>())
+        .extension()],
+    },
     Route {
         path: "/v1/operator/datacenters/promote",
         operations: &[put("Make this datacenter the primary", |call| Box::pin(promote(call)))
@@ -26,6 +35,11 @@ pub(crate) const ROUTES: &[Route] = &[
             .extension()],
     },
 ];
+
+fn list(call: &Call<'_>) -> Result<Response, Failure> {
+    call.permit(Resource::Operator, "", Level::Read)?;
+    Ok(reply::json(&report(&call.api.copies, &call.api.replication), call.pretty()))
+}
 
 /// Checks the permissions, since both operations decide which tokens exist, and reads a flag.
 fn permitted(call: &Call<'_>, flag: &str) -> Result<bool, Failure> {

@@ -1,0 +1,134 @@
+//! The state of links, copies and replication at one server, for operators.
+
+use std::time::Duration;
+
+use callboard_cluster::links::LinkStatus;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::copies::Copies;
+use crate::replication::Replication;
+
+/// A datacenter, as one server sees it.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase")]
+pub struct DatacenterReport {
+    /// Its name.
+    pub name: String,
+    /// Whether the responding server belongs to it.
+    pub local: bool,
+    /// Whether it is the primary.
+    pub primary: bool,
+    /// The number of its known servers.
+    pub servers: usize,
+    /// The link to it; missing for the local datacenter.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub link: Option<LinkReport>,
+    /// The copies of its services; missing without a known server, and for the local datacenter.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub copies: Option<CopiesReport>,
+    /// The replication of its global entries; only for a primary that is not local.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replication: Option<ReplicationReport>,
+}
+
+/// Whether a link works.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum LinkState {
+    /// A server responds, and has a leader.
+    Up,
+    /// A server responds, but has no leader.
+    Leaderless,
+    /// The attempt to connect has not ended yet.
+    Connecting,
+    /// No server responds.
+    Down,
+}
+
+/// A link to another datacenter.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase")]
+pub struct LinkReport {
+    /// Whether it works.
+    pub state: LinkState,
+    /// The smoothed round trip, if one was ever measured.
+    pub round_trip_seconds: Option<f64>,
+    /// The time since the last response, if there was one since the start of the server.
+    pub last_contact_seconds: Option<f64>,
+    /// Why it is down.
+    pub error: Option<String>,
+}
+
+/// The copies of the services of one datacenter.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase")]
+pub struct CopiesReport {
+    /// The number of copied services.
+    pub services: u32,
+    /// How many of them receive no changes.
+    pub stale: u32,
+    /// For how long the oldest may have missed changes.
+    pub age_seconds: f64,
+}
+
+/// The replication of the primary's global entries.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase")]
+pub struct ReplicationReport {
+    /// For how long it has failed, at most since the start of the server; 0 while it works, null before the first result.
+    pub lag_seconds: Option<f64>,
+    /// Why it fails.
+    pub error: Option<String>,
+}
+
+/// The local datacenter, then the others by name. The primary is listed even if it was never reached.
+#[must_use]
+pub fn report(copies: &Copies, replication: &Replication) -> Vec<DatacenterReport> {
+    let links = copies.links();
+    let (name, servers, primary) = (links.own().to_owned(), links.own_servers().len(), links.primary());
+    let mut all = vec![DatacenterReport { name, local: true, servers, ..DatacenterReport::default() }];
+    all.extend(links.all().into_iter().map(|link| linked(link, copies)));
+    if all.iter().all(|row| *row.name != *primary) {
+        let error = Some("none of its servers has been joined".to_owned());
+        let link = LinkReport { state: LinkState::Down, round_trip_seconds: None, last_contact_seconds: None, error };
+        all.push(DatacenterReport { name: primary.to_string(), link: Some(link), ..DatacenterReport::default() });
+    }
+    for row in &mut all {
+        row.primary = *row.name == *primary;
+        row.replication = (row.primary && !row.local).then(|| replicated(replication));
+    }
+    all[1..].sort_by(|a, b| a.name.cmp(&b.name));
+    all
+}
+
+fn linked(status: LinkStatus, copies: &Copies) -> DatacenterReport {
+    let state = match status.connected {
+        Some(_) if status.leaderless.is_some() => LinkState::Leaderless,
+        Some(_) => LinkState::Up,
+        None if status.error.is_some() => LinkState::Down,
+        None => LinkState::Connecting,
+    };
+    let mut copied = CopiesReport::default();
+    for copy in copies.of_datacenter(&status.datacenter) {
+        let copy = copy.subscribe().borrow().clone();
+        copied.services += 1;
+        copied.stale += u32::from(!copy.is_live);
+        copied.age_seconds = copied.age_seconds.max(copy.age().as_secs_f64());
+    }
+    let link = LinkReport {
+        state,
+        round_trip_seconds: status.round_trip.as_ref().map(Duration::as_secs_f64),
+        last_contact_seconds: status.last_contact.as_ref().map(Duration::as_secs_f64),
+        error: status.error,
+    };
+    let (name, servers) = (status.datacenter, status.servers.len());
+    DatacenterReport { name, servers, link: Some(link), copies: Some(copied), ..DatacenterReport::default() }
+}
+
+fn replicated(replication: &Replication) -> ReplicationReport {
+    let status = replication.status();
+    let (since, error) = status.failure.unzip();
+    let lag = since.map(|since| since.elapsed().unwrap_or_default().as_secs_f64());
+    ReplicationReport { lag_seconds: lag.or(status.last_success.map(|_| 0.0)), error }
+}
