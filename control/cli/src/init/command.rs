@@ -8,7 +8,8 @@ use std::path::{Path, PathBuf};
 use callboard_cluster::private_files;
 use clap::Args;
 
-use super::files::{Cluster, Server};
+use super::files::{Cluster, LINK_PORT, Server};
+use super::primary::Primary;
 use crate::error::{CommandResult, Failure, Kind};
 use crate::output::{cells, print_line, table};
 
@@ -24,6 +25,9 @@ pub(crate) struct Init {
     /// Name of the datacenter
     #[arg(long, value_name = "NAME", default_value = "dc1", value_parser = label)]
     datacenter: String,
+    /// Add the datacenter to an existing one: the directory that init created for the primary
+    #[arg(long, value_name = "DIR")]
+    primary: Option<PathBuf>,
     /// Lifetime of the server certificates, in days
     #[arg(long, default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=1825))]
     days: u32,
@@ -53,16 +57,25 @@ fn server(text: &str) -> Result<Server, String> {
 
 /// Runs `init`.
 pub(crate) fn run(init: Init) -> CommandResult {
-    let Init { server: servers, datacenter, days, folder } = init;
+    let Init { server: servers, datacenter, primary, days, folder } = init;
     check(&servers)?;
+    let primary = primary.as_deref().map(Primary::read).transpose()?;
+    if let Some(primary) = &primary {
+        check_against(primary, &datacenter, &servers)?;
+    }
     if fs::symlink_metadata(&folder).is_ok() {
         let failure = Failure::new(Kind::Conflict, format!("{} exists", folder.display()));
         return Err(failure.hint("name a new directory; the keys of a cluster are never overwritten"));
     }
-    let cluster = Cluster { servers, datacenter, days };
+    let cluster = Cluster { servers, datacenter, primary, days };
     let written = write(&folder, &cluster.files()?);
     written.map_err(|error| Failure::caused_by(Kind::Failed, format!("writing {}", folder.display()), &error))?;
     print_line(summary(&folder, &cluster.servers))?;
+    if let Some(Primary { datacenter, .. }) = &cluster.primary {
+        print_line(format!(
+            "These servers and those of {datacenter} must reach each other on port {LINK_PORT} (TCP)."
+        ))?;
+    }
     Ok(0)
 }
 
@@ -77,6 +90,19 @@ fn check(servers: &[Server]) -> Result<(), Failure> {
             let failure = Failure::usage(format!("{}={} repeats a name or an address", server.name, server.address));
             return Err(failure.hint("each server needs a name and a host of its own"));
         }
+    }
+    Ok(())
+}
+
+fn check_against(primary: &Primary, datacenter: &str, servers: &[Server]) -> Result<(), Failure> {
+    if primary.datacenter == datacenter {
+        let failure = Failure::usage(format!("{datacenter} is the name of the primary"));
+        return Err(failure.hint("name the new datacenter with -datacenter"));
+    }
+    if let Some(server) = servers.iter().find(|server| primary.addresses.contains(&server.address)) {
+        let failure =
+            Failure::usage(format!("{} is the address of a server of {}", server.address, primary.datacenter));
+        return Err(failure.hint("each server needs a host of its own"));
     }
     Ok(())
 }

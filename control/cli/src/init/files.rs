@@ -7,11 +7,13 @@ use serde_json::json;
 use time::OffsetDateTime;
 use uuid::Uuid;
 
+use super::primary::{CA, CA_KEY, MANAGEMENT_TOKEN, Primary};
 use crate::error::{Failure, Kind};
 use crate::keygen::gossip_key;
 
 const HTTPS_PORT: u16 = 8501;
 const GOSSIP_PORT: u16 = 8301;
+pub(super) const LINK_PORT: u16 = 8302;
 const AUTHORITY_DAYS: u32 = 1825;
 
 /// A server of the cluster.
@@ -25,8 +27,24 @@ pub(super) struct Server {
 pub(super) struct Cluster {
     pub(super) servers: Vec<Server>,
     pub(super) datacenter: String,
+    /// The datacenter that it is added to.
+    pub(super) primary: Option<Primary>,
     /// The lifetime of the servers' certificates.
     pub(super) days: u32,
+}
+
+/// The parts of the templates in which a primary and a secondary differ.
+struct RoleParts {
+    /// The settings of links.
+    links: String,
+    /// A line of `acl.tokens`.
+    token: String,
+    /// The first steps of `finish.sh`.
+    prepare: String,
+}
+
+fn urls(addresses: impl Iterator<Item = IpAddr>) -> String {
+    addresses.map(|address| format!("https://{}", SocketAddr::new(address, HTTPS_PORT))).collect::<Vec<_>>().join(",")
 }
 
 impl Cluster {
@@ -35,18 +53,27 @@ impl Cluster {
         let failed = |error| Failure::caused_by(Kind::Failed, "signing a certificate", &error);
         let now = OffsetDateTime::now_utc();
         let common_name = "Callboard Agent CA".to_owned();
-        let ca = authority(&AuthorityOptions { common_name, days: AUTHORITY_DAYS, names: Vec::new() }, now)
-            .map_err(failed)?;
-        let (gossip_key, management_token, dns_token) = (gossip_key()?, Uuid::new_v4(), Uuid::new_v4());
-        let url = |server: &Server| format!("https://{}", SocketAddr::new(server.address, HTTPS_PORT));
-        let urls = self.servers.iter().map(url).collect::<Vec<_>>().join(",");
-        // The CA's files have the names that `tls cert create` expects.
+        let (ca, management_token) = if let Some(primary) = &self.primary {
+            (primary.ca.clone(), primary.management_token.clone())
+        } else {
+            let options = AuthorityOptions { common_name, days: AUTHORITY_DAYS, names: Vec::new() };
+            (authority(&options, now).map_err(failed)?, Uuid::new_v4().to_string())
+        };
+        let (gossip_key, dns_token) = (gossip_key()?, Uuid::new_v4());
+        let RoleParts { links, token, prepare } = self.role_parts(&management_token);
+        let finish = format!(
+            include_str!("templates/finish.sh"),
+            prepare = prepare,
+            accessor = Uuid::new_v4(),
+            secret = dns_token
+        );
+        let urls = urls(self.servers.iter().map(|server| server.address));
         let common = [
-            ("consul-agent-ca.pem", ca.certificate.clone()),
-            ("consul-agent-ca-key.pem", ca.key.clone()),
-            ("management.token", format!("{management_token}\n")),
+            (CA, ca.certificate.clone()),
+            (CA_KEY, ca.key.clone()),
+            (MANAGEMENT_TOKEN, format!("{management_token}\n")),
             ("env.sh", format!(include_str!("templates/env.sh"), urls = urls)),
-            ("finish.sh", format!(include_str!("templates/finish.sh"), accessor = Uuid::new_v4(), secret = dns_token)),
+            ("finish.sh", finish),
         ];
         let mut files = Vec::from(common.map(|(name, text)| (name.to_owned(), text)));
         for server in &self.servers {
@@ -62,7 +89,8 @@ impl Cluster {
                 others = json!(others),
                 https_port = HTTPS_PORT,
                 gossip_key = gossip_key,
-                management_token = management_token,
+                links = links,
+                token = token,
                 dns_token = dns_token,
             );
             let own = [
@@ -76,6 +104,26 @@ impl Cluster {
             files.extend(own.map(|(name, text)| (format!("{}/{name}", server.name), text)));
         }
         Ok(files)
+    }
+
+    fn role_parts(&self, management_token: &str) -> RoleParts {
+        let Some(Primary { datacenter, addresses, .. }) = &self.primary else {
+            let token = format!("initial_management = \"{management_token}\"");
+            return RoleParts { links: String::new(), token, prepare: String::new() };
+        };
+        let servers: Vec<_> = addresses.iter().map(|address| SocketAddr::new(*address, LINK_PORT)).collect();
+        let secret = Uuid::new_v4();
+        RoleParts {
+            links: format!(include_str!("templates/links.hcl"), primary = datacenter, servers = json!(servers)),
+            token: format!("replication        = \"{secret}\""),
+            prepare: format!(
+                include_str!("templates/replication.sh"),
+                urls = urls(addresses.iter().copied()),
+                datacenter = self.datacenter,
+                accessor = Uuid::new_v4(),
+                secret = secret,
+            ),
+        }
     }
 
     fn certificate_of(&self, server: &Server) -> CertificateOptions {

@@ -8,7 +8,7 @@ bootstrap_expect = {count}
 retry_join       = {others}
 retry_interval   = "5s"
 encrypt          = "{gossip_key}"
-
+{links}
 # Other hosts use HTTPS. HTTP and DNS are served on loopback only.
 addresses {{
   https = "{address}"
@@ -34,7 +34,7 @@ acl {{
   default_policy           = "deny"
   enable_token_persistence = true
   tokens {{
-    initial_management = "{management_token}"
+    {token}
     dns                = "{dns_token}"
   }}
 }}

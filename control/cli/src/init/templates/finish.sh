@@ -3,7 +3,7 @@
 set -eu
 cd "$(dirname "$0")"
 . ./env.sh
-create() {{
+{prepare}create() {{
   callboard acl token read -accessor-id {accessor} >/dev/null 2>&1 ||
     callboard acl token create -description DNS -templated-policy builtin/dns \
       -accessor {accessor} -secret {secret} >/dev/null
