@@ -8,6 +8,7 @@ mod agent_watches;
 mod basics;
 mod bridge;
 mod completion;
+mod datacenters;
 mod doctor;
 mod exec;
 mod exit_codes;

@@ -21,7 +21,7 @@ pub(crate) async fn fill_outputs<'a>(
     checks: impl Iterator<Item = &'a mut HealthCheck>,
 ) -> Result<(), Failure> {
     let mut missing = checks.filter(|check| check.output.is_empty()).peekable();
-    if missing.peek().is_none() {
+    if missing.peek().is_none() || api.remote_datacenter().await?.is_some() {
         return Ok(());
     }
     let own: Sight<BTreeMap<String, HealthCheck>> = api.look(Target::new("/v1/agent/checks")).await?;

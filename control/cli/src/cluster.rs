@@ -79,7 +79,9 @@ pub(crate) async fn join(join: Join) -> CommandResult {
 /// Runs `leave`.
 pub(crate) async fn leave(leave: Leave) -> CommandResult {
     let target = Target::new("/v1/agent/leave");
-    let answer = leave.client.api()?.ask(Method::PUT, target, Bytes::new(), LEAVE_PATIENCE).await?;
+    let api = leave.client.api()?;
+    api.require_own_datacenter("leave").await?;
+    let answer = api.ask(Method::PUT, target, Bytes::new(), LEAVE_PATIENCE).await?;
     success("Error leaving", answer)?;
     print_line("Graceful leave complete")?;
     Ok(0)
@@ -90,7 +92,9 @@ pub(crate) async fn force_leave(leave: ForceLeave) -> CommandResult {
     let target = Target::of("/v1/agent/force-leave/", &leave.node)
         .flag("prune", leave.prune)
         .parameter_if("wan", "1", leave.wan);
-    leave.client.api()?.put("Error force leaving", target, "").await?;
+    let api = leave.client.api()?;
+    api.require_own_datacenter("force-leave").await?;
+    api.put("Error force leaving", target, "").await?;
     Ok(0)
 }
 

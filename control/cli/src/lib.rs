@@ -16,6 +16,7 @@ mod confirm;
 mod connect;
 mod connect_ca;
 mod data_dir;
+mod datacenter;
 mod debug;
 mod definition_file;
 mod doctor;

@@ -105,7 +105,9 @@ pub(crate) async fn run(lock: Lock) -> CommandResult {
     }
     let mut command = child_process::command(&lock.program, by_shell)?;
     command.env("CONSUL_LOCK_HELD", "true");
-    let client = lock.client.api()?.client;
+    let api = lock.client.api()?;
+    api.require_own_datacenter("lock").await?;
+    let client = api.client;
     let talk = |text: &str| {
         if lock.verbose {
             print_note(text);

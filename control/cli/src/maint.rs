@@ -30,6 +30,7 @@ pub(crate) struct Maint {
 /// Runs `maint`.
 pub(crate) async fn run(maint: Maint) -> CommandResult {
     let api = maint.client.api()?;
+    api.require_own_datacenter("maint").await?;
     let service = maint.service.as_deref().filter(|id| !id.is_empty());
     match (maint.enable, maint.disable) {
         (true, true) => return Err(Failure::usage("Only one of -enable or -disable may be provided")),

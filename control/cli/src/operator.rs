@@ -1,10 +1,11 @@
-//! `operator`: Raft servers, autopilot and usage.
+//! `operator`: Raft servers, autopilot, datacenters and usage.
 
 use clap::{Args, Subcommand};
 use http::Method;
 use serde_json::{Value, json};
 
 use crate::client::{Api, ClientFlags, PATIENCE, Target, decode, rows, success};
+use crate::datacenter::{self, Datacenter};
 use crate::error::{CommandResult, Failure, Kind};
 use crate::flags::{ListFlag, ShapeFlag};
 use crate::output::{cells, print_line, table, text, write};
@@ -22,6 +23,8 @@ enum OperatorCommand {
     Raft(Raft),
     /// Manage autopilot, which adds and removes servers automatically
     Autopilot(Autopilot),
+    /// Show the links between datacenters, and choose the primary
+    Datacenter(Datacenter),
     /// Show usage counts of the registry
     Usage(Usage),
 }
@@ -155,6 +158,7 @@ pub(crate) async fn run(operator: Operator) -> CommandResult {
         OperatorCommand::Autopilot(Autopilot { command: AutopilotCommand::State(flags) }) => {
             show(flags, "Error querying Autopilot state", "/v1/operator/autopilot/state").await
         }
+        OperatorCommand::Datacenter(command) => datacenter::run(command).await,
         OperatorCommand::Usage(Usage { command: UsageCommand::Instances(flags) }) => usage(flags).await,
     }
 }

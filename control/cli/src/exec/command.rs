@@ -96,6 +96,7 @@ pub(crate) async fn run(exec: Exec) -> CommandResult {
     let job = exec.job()?;
     let (wait, replication) = (time("-wait", &exec.wait)?, time("-wait-repl", &exec.wait_repl)?);
     let api = exec.client.api()?;
+    api.require_own_datacenter("exec").await?;
     let (mut terminate, mut interrupt) = (listen(SignalKind::terminate())?, listen(SignalKind::interrupt())?);
     let settings = SessionSettings {
         name: "Remote Exec".to_owned(),

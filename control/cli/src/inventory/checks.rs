@@ -120,7 +120,9 @@ impl Selection {
 impl Report {
     async fn send(&self, verb: &str, status: &str) -> CommandResult {
         let target = Target::of(&format!("/v1/agent/check/{verb}/"), &self.check).maybe("note", self.note.as_deref());
-        self.client.api()?.put("updating the check", target, "").await?;
+        let (api, doing) = (self.client.api()?, "updating the check");
+        api.require_own_datacenter(doing).await?;
+        api.put(doing, target, "").await?;
         print_line(format!("The status of {} is {status}", self.check))?;
         Ok(0)
     }

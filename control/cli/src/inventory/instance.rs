@@ -219,7 +219,7 @@ impl Instance {
 
     async fn deregister(&self) -> Result<(), Failure> {
         let doing = format!("deregistering {}, which stays drained", self.id);
-        if self.owner == Owner::Catalog {
+        if self.owner == Owner::Catalog || self.api.remote_datacenter().await?.is_some() {
             let body = json!({"Node": self.node.name, "ServiceID": self.id});
             self.api.put_json(&doing, Target::new("/v1/catalog/deregister"), &body).await?;
         } else {
@@ -231,6 +231,7 @@ impl Instance {
     /// Changes the weight in the registration itself, for a cluster that cannot store decisions yet.
     async fn register_with_weight(&self, doing: &str, passing: u16, warning: Option<u16>) -> Result<(), Failure> {
         self.refuse_at_other_agent()?;
+        self.api.require_own_datacenter(doing).await?;
         let mut definition = self.definition.as_object().cloned().unwrap_or_default();
         if self.owner != Owner::Catalog {
             definition = self.api.json(doing, self.scoped(Target::of("/v1/agent/service/", &self.id))).await?;

@@ -59,6 +59,7 @@ impl Subject<'_> {
         let (api, name) = (self.api, self.name());
         let doing = format!("starting the maintenance of {name}");
         if !decisions::make(api, &doing, self.decision().parameter("reason", reason), expiry).await? {
+            api.require_own_datacenter(&doing).await?;
             let target = self.consul_route(true).parameter("reason", reason);
             api.put(&doing, target.parameter_if("node", &self.node.name, !self.is_local), "").await?;
         }
@@ -69,6 +70,7 @@ impl Subject<'_> {
         let (api, name, node) = (self.api, self.name(), &self.node.name);
         let doing = format!("ending the maintenance of {name}");
         if !decisions::end(api, &doing, self.decision()).await? {
+            api.require_own_datacenter("ending a maintenance that is no decision").await?;
             api.put(&doing, self.consul_route(false).parameter("node", node), "").await?;
             if !self.is_local && self.node.agent_check().is_some() {
                 print_note(format!("Maintenance that `callboard maint` started on {node} must be ended there"));

@@ -52,7 +52,7 @@ impl Node {
 
     /// Whether this is the node of the contacted agent.
     pub(super) async fn is_contacted(&self, api: &Api) -> Result<bool, Failure> {
-        if self.agent_check().is_none() {
+        if self.agent_check().is_none() || api.remote_datacenter().await?.is_some() {
             return Ok(false);
         }
         let own: Value = api.json("reading the name of the agent", Target::new("/v1/agent/self")).await?;

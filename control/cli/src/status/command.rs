@@ -20,7 +20,7 @@ use crate::output::write;
 Exit codes:
   0  nothing is critical; there may be warnings
   6  no agent responds
-  8  something is critical: no leader, a failed member, a critical check, failing calls, an expired certificate
+  8  something is critical: no leader, a failed member or link, a critical check, failing calls, an expired certificate
   9  nothing critical was seen, but the token may not see everything
 
 Examples:

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
 
+use callboard_node::datacenter_report::DatacenterReport;
 use callboard_node::traffic::TrafficReport;
 use callboard_proto::api::connect::CaRoots;
 use callboard_proto::api::health::{HealthCheck, ServiceEntry};
@@ -12,7 +13,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use super::calls;
+use super::{calls, datacenters};
 use crate::certificate::{Certificate, presented};
 use crate::check_output::fill_outputs;
 use crate::client::{Api, ClientFlags, Target};
@@ -44,6 +45,8 @@ pub(super) struct Facts {
     pub(super) unhealthy: BTreeMap<String, Sight<Vec<ServiceEntry>>>,
     /// The calls between services; none without a leader that collects them.
     pub(super) traffic: Option<Sight<TrafficReport>>,
+    /// The datacenters; none if there is only one.
+    pub(super) datacenters: Option<Sight<Vec<DatacenterReport>>>,
     /// The roots of the service mesh.
     pub(super) roots: Sight<CaRoots>,
     /// The certificates that the contacted node presents, by address.
@@ -96,10 +99,11 @@ impl Member {
 /// If the node cannot be reached, or the flags are invalid.
 pub(super) async fn gather(flags: &ClientFlags) -> Result<Facts, Failure> {
     let api = flags.api()?;
+    api.require_own_datacenter("examining a cluster").await?;
     // An unreachable node fails here, once.
     let leader: Sight<String> = api.look(Target::new("/v1/status/leader")).await?;
     let has_leader = leader.value().is_some_and(|leader| !leader.is_empty());
-    let ((node, voters, members, services), (critical, warning), (servers, roots, traffic)) = tokio::try_join!(
+    let ((node, voters, members, services), (critical, warning), (servers, roots, traffic, datacenters)) = tokio::try_join!(
         async {
             tokio::try_join!(
                 api.look(Target::new("/v1/agent/self")),
@@ -119,6 +123,7 @@ pub(super) async fn gather(flags: &ClientFlags) -> Result<Facts, Failure> {
                 of_leader(&api, has_leader, "/v1/operator/autopilot/health"),
                 of_leader(&api, has_leader, "/v1/connect/ca/roots"),
                 async { if has_leader { calls::read(&api, REQUESTS).await } else { Ok(None) } },
+                datacenters::read(&api),
             )
         },
     )?;
@@ -132,7 +137,21 @@ pub(super) async fn gather(flags: &ClientFlags) -> Result<Facts, Failure> {
     }
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs();
     let now = i64::try_from(now).unwrap_or(i64::MAX);
-    Ok(Facts { now, node, leader, voters, members, servers, checks, services, unhealthy, traffic, roots, certificates })
+    Ok(Facts {
+        now,
+        node,
+        leader,
+        voters,
+        members,
+        servers,
+        checks,
+        services,
+        unhealthy,
+        traffic,
+        datacenters,
+        roots,
+        certificates,
+    })
 }
 
 /// Reads what only the leader knows. Without a leader, a node waits for seconds before it says so.

@@ -5,9 +5,9 @@ use callboard_proto::api::health::{HealthCheck, ServiceEntry};
 use callboard_proto::api::operator::ServerHealth;
 use callboard_proto::check::{AggregatedStatus, NODE_MAINTENANCE, SERF_HEALTH, SERVICE_MAINTENANCE};
 
-use super::calls;
 use super::facts::{ALIVE, FAILED, Facts, Member};
 use super::report::{Report, Server, Service, Voters};
+use super::{calls, datacenters};
 use crate::certificate::{Certificate, Validity};
 use crate::check_output::first_line;
 use crate::problem::{Area, Severity};
@@ -23,6 +23,9 @@ pub(crate) fn judge(facts: &Facts) -> Report {
     report.note("the contacted node", &facts.node);
     members(&mut report, facts);
     leader(&mut report, facts);
+    if let Some(seen) = &facts.datacenters {
+        datacenters::judge(&mut report, seen);
+    }
     services(&mut report, facts);
     if let Some(traffic) = &facts.traffic {
         calls::judge(&mut report, traffic);
@@ -282,6 +285,7 @@ mod tests {
             services: seen(json!({"consul": [], "web": []})),
             unhealthy: [].into(),
             traffic: None,
+            datacenters: None,
             roots: Sight::Failed("off".into()),
             certificates: Vec::new(),
         }

@@ -5,6 +5,7 @@
 
 mod calls;
 mod command;
+mod datacenters;
 mod facts;
 mod judge;
 mod report;

@@ -1,5 +1,6 @@
 //! The report on a cluster. Its JSON form is for scripts.
 
+use callboard_node::datacenter_report::DatacenterReport;
 use serde::Serialize;
 
 use crate::problem::{Area, Problem, Severity};
@@ -17,6 +18,9 @@ pub(crate) struct Report {
     pub(crate) leader: Option<String>,
     pub(crate) voters: Voters,
     pub(crate) servers: Vec<Server>,
+    /// Empty if there is only one.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) datacenters: Vec<DatacenterReport>,
     pub(crate) clients: Clients,
     pub(crate) services: Services,
     /// None if the leader does not collect traffic summaries, or they cannot be read.

@@ -1,6 +1,7 @@
 //! Prints the report as text.
 
 use super::report::{Calls, Report};
+use crate::datacenter;
 use crate::problem::Severity;
 use crate::terminal::{Cell, Terminal, Tone};
 
@@ -36,6 +37,8 @@ pub(super) fn screen(report: &Report, terminal: &Terminal) -> String {
     });
     let head = ["SERVER", "STATUS", "ROLE", "BEHIND", "CONTACT", "ADDRESS", "RELEASE"];
     section(&mut out, terminal, "Servers", &head, servers.collect());
+    let datacenters = report.datacenters.iter().map(|row| Vec::from(datacenter::columns(row).map(Cell::from)));
+    section(&mut out, terminal, "Datacenters", &datacenter::HEAD, datacenters.collect());
     let services = report.services.unhealthy.iter().map(|service| {
         let tone = if service.status == "critical" { Tone::Bad } else { Tone::Warning };
         let usable = format!("{} of {}", service.usable, service.instances);

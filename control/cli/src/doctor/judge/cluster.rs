@@ -1,6 +1,8 @@
-//! Judges leader, quorum and gossip.
+//! Judges leader, quorum, gossip and links.
 
 use std::collections::{BTreeMap, BTreeSet};
+
+use callboard_node::datacenter_report::LinkState;
 
 use crate::doctor::finding::{Findings, Part};
 use crate::doctor::server::ServerFacts;
@@ -12,6 +14,14 @@ pub(super) fn judge(findings: &mut Findings, report: &Report, servers: &[ServerF
         let voters = &report.voters;
         let alive = voters.alive.map(|alive| format!("; {alive} of {} voters are alive", voters.known));
         findings.ok(Part::Cluster, format!("the leader is {leader}{}", alive.unwrap_or_default()));
+    }
+    for row in &report.datacenters {
+        if row.link.as_ref().is_some_and(|link| link.state == LinkState::Up) {
+            findings.ok(Part::Cluster, format!("the link to {} is up", row.name));
+        }
+        if row.replication.as_ref().is_some_and(|state| state.lag_seconds.is_some() && state.error.is_none()) {
+            findings.ok(Part::Cluster, format!("replication from {} is current", row.name));
+        }
     }
     for problem in report.problems.iter().filter(|problem| problem.area == Area::Cluster) {
         add(findings, Part::Cluster, problem);

@@ -1,0 +1,144 @@
+//! `operator datacenter`: the state of links, and the choice of the primary.
+
+use std::time::Duration;
+
+use callboard_node::datacenter_report::{DatacenterReport, LinkState};
+use callboard_proto::duration::GoDuration;
+use clap::{Args, Subcommand};
+use http::Method;
+
+use crate::client::{Api, ClientFlags, Target, success};
+use crate::error::{CommandResult, Failure};
+use crate::flags::ListFlag;
+use crate::output::{cells, print_line, table, write};
+
+pub(crate) const ROUTE: &str = "/v1/operator/datacenters";
+/// The titles of [`columns`].
+pub(crate) const HEAD: [&str; 6] = ["DATACENTER", "ROLE", "LINK", "ROUND TRIP", "COPIES", "REPLICATION"];
+/// The timeout of a change, for which a server may wait for the primary twice.
+const PATIENCE: Duration = Duration::from_secs(150);
+
+#[derive(Debug, Args)]
+pub(crate) struct Datacenter {
+    #[command(subcommand)]
+    command: DatacenterCommand,
+}
+
+#[derive(Debug, Subcommand)]
+enum DatacenterCommand {
+    /// List the datacenters with the state of links, copies and replication
+    List(List),
+    /// Make this datacenter the primary
+    Promote(Promote),
+    /// Check that this datacenter can replicate the primary
+    Follow(Follow),
+}
+
+#[derive(Debug, Args)]
+struct List {
+    #[command(flatten)]
+    shape: ListFlag,
+    #[command(flatten)]
+    client: ClientFlags,
+}
+
+#[derive(Debug, Args)]
+struct Promote {
+    /// Also if the present primary does not hand over; what was not replicated from it is lost
+    #[arg(long)]
+    force: bool,
+    #[command(flatten)]
+    client: ClientFlags,
+}
+
+#[derive(Debug, Args)]
+struct Follow {
+    /// Replace the policies, roles, global tokens and config entries of this datacenter by those of the primary
+    #[arg(long)]
+    discard: bool,
+    #[command(flatten)]
+    client: ClientFlags,
+}
+
+/// Runs a subcommand of `operator datacenter`.
+pub(crate) async fn run(datacenter: Datacenter) -> CommandResult {
+    let (client, target, doing, done) = match datacenter.command {
+        DatacenterCommand::List(flags) => return list(flags).await,
+        DatacenterCommand::Promote(Promote { force, client }) => {
+            let target = Target::new("/v1/operator/datacenters/promote").flag("force", force);
+            (client, target, "promoting the datacenter", "The datacenter is the primary")
+        }
+        DatacenterCommand::Follow(Follow { discard, client }) => {
+            let target = Target::new("/v1/operator/datacenters/follow").flag("discard", discard);
+            (client, target, "following the primary", "The datacenter follows the primary")
+        }
+    };
+    success(doing, client.api()?.ask(Method::PUT, target, "", PATIENCE).await?)?;
+    print_line(done)?;
+    Ok(0)
+}
+
+async fn list(List { shape, client }: List) -> CommandResult {
+    let found: Vec<DatacenterReport> = client.api()?.json("listing the datacenters", Target::new(ROUTE)).await?;
+    if shape.is_data() {
+        shape.print(&found, found.iter().map(|row| &row.name))?;
+        return Ok(0);
+    }
+    let mut lines = vec![cells(HEAD.into_iter().chain(["ERROR"]))];
+    for row in &found {
+        let error = row.link.as_ref().and_then(|link| link.error.clone());
+        let error = error.or_else(|| row.replication.as_ref()?.error.clone());
+        lines.push(cells(columns(row).into_iter().chain([or_dash(error)])));
+    }
+    write(table(&lines).as_bytes())?;
+    Ok(0)
+}
+
+/// A datacenter as a row of a table.
+pub(crate) fn columns(row: &DatacenterReport) -> [String; 6] {
+    let link = row.link.as_ref().map_or("local", |link| match link.state {
+        LinkState::Up => "up",
+        LinkState::Leaderless => "leaderless",
+        LinkState::Connecting => "connecting",
+        LinkState::Down => "down",
+    });
+    let round_trip = row.link.as_ref().and_then(|link| Some(format!("{:.1}ms", link.round_trip_seconds? * 1000.0)));
+    let copies = row.copies.as_ref().map(|copies| match copies.stale {
+        0 => copies.services.to_string(),
+        stale => format!("{} ({stale} stale, {})", copies.services, age(copies.age_seconds)),
+    });
+    let replication = row.replication.as_ref().map(|replication| match (replication.lag_seconds, &replication.error) {
+        (None, _) => "starting".to_owned(),
+        (Some(_), None) => "current".to_owned(),
+        (Some(lag), Some(_)) => format!("{} behind", age(lag)),
+    });
+    let role = if row.primary { "primary" } else { "secondary" };
+    [row.name.clone(), role.to_owned(), link.to_owned(), or_dash(round_trip), or_dash(copies), or_dash(replication)]
+}
+
+/// Whole seconds, as in `2m5s`.
+pub(crate) fn age(seconds: f64) -> String {
+    GoDuration((seconds.round() * 1e9) as i64).to_string()
+}
+
+fn or_dash(text: Option<String>) -> String {
+    text.unwrap_or_else(|| "-".to_owned())
+}
+
+impl Api {
+    /// The datacenter that `-datacenter` names, if it is not that of the agent.
+    pub(crate) async fn remote_datacenter(&self) -> Result<Option<String>, Failure> {
+        let query = self.full(Target::new("/"), false);
+        let Some(named) = query.strip_prefix("/?dc=").filter(|named| !named.is_empty()) else { return Ok(None) };
+        let known: Vec<String> = self.json("listing the datacenters", Target::new("/v1/catalog/datacenters")).await?;
+        // The agent's own is the first.
+        Ok(known.first().is_none_or(|own| !own.eq_ignore_ascii_case(named)).then(|| named.to_owned()))
+    }
+
+    /// Refuses another datacenter for work that needs the routes of the agent or a session on its node.
+    pub(crate) async fn require_own_datacenter(&self, doing: &str) -> Result<(), Failure> {
+        let Some(remote) = self.remote_datacenter().await? else { return Ok(()) };
+        let failure = Failure::usage(format!("{doing} works only in the datacenter of the agent"));
+        Err(failure.hint(format!("name an agent of {remote} with -http-addr")))
+    }
+}
