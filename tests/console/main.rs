@@ -6,5 +6,6 @@
 
 mod catalog;
 mod cluster;
+mod datacenters;
 mod fleet;
 mod harness;

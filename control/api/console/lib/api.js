@@ -6,6 +6,12 @@ import { signal } from "./ui.js";
 /** The address of the server, ends in a slash. The console is at `ui/assets/VERSION/` below it. */
 export const server = new URL("../../../../", import.meta.url);
 
+/** The datacenter that the page shows, if it is not that of the node. Choosing another one loads the page again. */
+export const remote = signal("");
+
+/** Routes that ignore `?dc=`, and would show or change the node's own datacenter. */
+const OF_NODE = /^\/v1\/(agent\/|event\/list)/;
+
 const TOKEN = "callboard.token";
 
 /** The access token; empty without one. It lives as long as the tab. */
@@ -72,11 +78,16 @@ export const isFiltered = ({ headers }) => headers.get("X-Consul-Results-Filtere
  * Sends a request.
  * @param {string} method
  * @param {string} path begins with `/v1/`; see `url`
- * @param {{ body?: unknown, accept?: string, signal?: AbortSignal }} [options] a body that is not text is sent as JSON
+ * @param {{ body?: unknown, accept?: string, signal?: AbortSignal, datacenter?: string }} [options] a body that is not text is sent as
+ * JSON; an empty datacenter is that of the node
  * @returns {Promise<Response>} with status 2xx
  * @throws {Refused | Unreachable}
  */
-export async function send(method, path, { body, accept, signal } = {}) {
+export async function send(method, path, { body, accept, signal, datacenter = remote.peek() } = {}) {
+  if (datacenter) {
+    if (OF_NODE.test(path)) throw new Refused(400, `This needs the console of a node in ${datacenter}.`);
+    path += (path.includes("?") ? "&" : "?") + url`dc=${datacenter}`;
+  }
   /** @type {Record<string, string>} */
   const headers = {};
   if (token.peek()) headers["X-Consul-Token"] = token.peek();

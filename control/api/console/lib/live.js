@@ -2,13 +2,15 @@
 // Live data. One request of the tab waits for hints which topics have changed; then what is on screen and concerns
 // them is fetched again, and nothing else.
 
-import { get, isFiltered, read, Refused, send, token } from "./api.js";
+import { isFiltered, read, Refused, remote, send, token } from "./api.js";
 import { signal, useEffect, useMemo } from "./ui.js";
 
 /** @typedef {string[]} Topic for example `["service", "web"]`; without a name, all of its kind */
 
 /** The server sends a sign of life each second; after this time without one it is away, in milliseconds. */
 const SILENCE_MAX = 1900;
+/** The same for another datacenter, whose signs of life cross a link. */
+const REMOTE_SILENCE_MAX = 5000;
 /** A leader that the server has not heard for this time counts as lost, before the server says so, in milliseconds. */
 const CONTACT_MAX = 800;
 /** A timer that is later than this shows that the page itself was busy, in milliseconds. */
@@ -56,7 +58,7 @@ function become(state, leader = connection.peek().leader) {
 
 /** Whether a read may succeed later as it is: the server or the leader is away. @param {unknown} error */
 export function isTransient(error) {
-  return !(error instanceof Refused) || error.status > 501 || (error.status === 500 && /leader/i.test(error.message));
+  return !(error instanceof Refused) || error.status > 501 || (error.status === 500 && /leader|Remote DC|link failed/i.test(error.message));
 }
 
 class Resource {
@@ -245,7 +247,7 @@ function heard(hint) {
 }
 
 /** Expects a sign of life within the limit. */
-function expect(limit = SILENCE_MAX) {
+function expect(limit = remote.peek() ? REMOTE_SILENCE_MAX : SILENCE_MAX) {
   clearTimeout(silence);
   const due = performance.now() + limit;
   silence = setTimeout(() => {
@@ -259,7 +261,7 @@ function expect(limit = SILENCE_MAX) {
 /** @param {AbortSignal} stop */
 async function listen(stop) {
   expect();
-  // A client agent answers with one object, and then again.
+  // A client agent or another datacenter answers with one object, and then again.
   const path = index ? `/v1/changes/topics?index=${index}&wait=1s` : "/v1/changes/topics";
   const response = await send("GET", path, { accept: "application/x-ndjson", signal: stop });
   if (!response.headers.get("Content-Type")?.startsWith("application/x-ndjson") || !response.body) {
@@ -335,12 +337,25 @@ export function start() {
  */
 export const self = signal({ node: "", datacenter: "", version: "", server: true, acl: true });
 
-/** Reads the names of the datacenter and of the node. */
+/** The names of all datacenters, that of the node first. */
+export const datacenters = signal(/** @type {string[]} */ ([]));
+
+/** Reads JSON from the node itself. @param {string} path */
+const getOwn = async (path) => (await send("GET", path, { datacenter: "" })).json();
+
+/** Reads the names of the datacenters, and directs all requests to the wanted one if it exists. @param {string} wanted */
+export async function chooseDatacenter(wanted) {
+  // A client agent that reaches no server knows only its own.
+  datacenters.value = await getOwn("/v1/catalog/datacenters").catch(async () => [(await getOwn("/v1/agent/self")).Config.Datacenter]);
+  remote.value = datacenters.peek().indexOf(wanted) > 0 ? wanted : "";
+}
+
+/** Reads what `self` holds. For another datacenter it has that name, and no node. */
 export async function identify() {
-  const [datacenter] = await get("/v1/catalog/datacenters");
+  const datacenter = remote.peek() || datacenters.peek()[0];
   try {
-    const { Config, DebugConfig } = await get("/v1/agent/self");
-    self.value = { node: Config.NodeName, datacenter, version: Config.Version, server: Config.Server, acl: DebugConfig.ACLsEnabled };
+    const { Config, DebugConfig } = await getOwn("/v1/agent/self");
+    self.value = { node: remote.peek() ? "" : Config.NodeName, datacenter, version: Config.Version, server: Config.Server, acl: DebugConfig.ACLsEnabled };
   } catch (error) {
     if (!(error instanceof Refused)) throw error;
     self.value = { ...self.peek(), datacenter, acl: true };

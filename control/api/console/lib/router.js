@@ -74,6 +74,15 @@ export function link(parts, ...values) {
 }
 
 /**
+ * Loads a view of another datacenter, so that no data and no dialog of this one remains.
+ * @param {string} datacenter
+ * @param {string} path
+ */
+export function openDatacenter(datacenter, path) {
+  location.assign(`${ROOT}${segment(datacenter)}/${path}`);
+}
+
+/**
  * Matches a path with the pattern of a route.
  * @param {string} pattern
  * @param {string} path still encoded

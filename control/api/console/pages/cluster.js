@@ -1,11 +1,13 @@
 // @ts-check
-// The servers with their leader, all members, and the settings in effect.
+// The servers with their leader, all members, the settings in effect, and the links to other datacenters.
 
 import { send } from "../lib/api.js";
 import { download } from "../lib/download.js";
+import { datacenters } from "../lib/live.js";
 import { html } from "../lib/ui.js";
 import { Action } from "../parts/action.js";
 import { Heading, Tabs } from "../parts/page.js";
+import { Datacenters } from "./cluster/datacenters.js";
 import { Members } from "./cluster/members.js";
 import { Servers } from "./cluster/servers.js";
 import { Settings } from "./cluster/settings.js";
@@ -16,6 +18,7 @@ export default function Cluster() {
     { key: "members", label: "Members", show: () => html`<${Members} />` },
     { key: "settings", label: "Settings", show: () => html`<${Settings} />` },
   ];
+  if (datacenters.value.length > 1) tabs.push({ key: "datacenters", label: "Datacenters", show: () => html`<${Datacenters} />` });
   return html`<${Heading} title="Cluster"><${SaveSnapshot} /><//><${Tabs} tabs=${tabs} />`;
 }
 

@@ -14,6 +14,7 @@ import { Help } from "./help.js";
 import { Palette } from "./palette.js";
 import { Settings } from "./settings.js";
 import { TokenButton } from "./token.js";
+import { Where } from "./where.js";
 
 /** @typedef {import("../lib/router.js").Route} Route */
 
@@ -60,7 +61,7 @@ export function App() {
     <header class="bar">
       <button type="button" class="icon-button menu" aria-label="Menu" aria-expanded=${menu} onClick=${() => setMenu(!menu)}><${Icon} name=${menu ? "close" : "menu"} /></button>
       <a class="brand" href=${link`overview`}><img src="icon.svg" alt="" width="20" height="20" />Callboard</a>
-      <span class="where">${[self.value.datacenter, self.value.node].filter(Boolean).join(" · ")}</span>
+      <${Where} path=${routes.find(({ path, nav }) => nav && path.split("/")[0] === section)?.path ?? "overview"} />
       <button type="button" class="search" onClick=${() => setDialog("search")}><${Icon} name="search" /><span>Search</span><kbd>Ctrl K</kbd></button>
       <${Connection} />
       <${TokenButton} />

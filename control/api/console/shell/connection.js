@@ -1,6 +1,7 @@
 // @ts-check
 // Whether the data on the page is current: in the top bar, and as a banner while the server is away.
 
+import { remote } from "../lib/api.js";
 import { duration, time } from "../lib/format.js";
 import { connection, paused, useData } from "../lib/live.js";
 import { html, useEffect, useRef, useState } from "../lib/ui.js";
@@ -27,6 +28,7 @@ export function Connection() {
     return () => clearInterval(timer);
   }, [state, leader]);
   useLeaderNotice();
+  const silent = `${remote.value ? `The datacenter ${remote.value}` : "The server"} does not answer.`;
   const held = paused.value;
   const [icon, word, tone] =
     state === "away" ? ["critical", "No connection", "critical"]
@@ -45,11 +47,11 @@ export function Connection() {
     >
       <${Icon} name=${icon} /><span>${word}</span>
     </button>
-    <div class="hidden" role="status">${state === "away" ? "The server does not answer. The page shows old data." : leader ? "" : "There is no leader."}</div>
+    <div class="hidden" role="status">${state === "away" ? `${silent} The page shows old data.` : leader ? "" : "There is no leader."}</div>
     ${state === "away" &&
     html`<div class="banner critical">
       <${Icon} name="critical" />
-      <span>The server does not answer. This is the data of ${time(since)}, ${duration(Date.now() - since)} ago.</span>
+      <span>${silent} This is the data of ${time(since)}, ${duration(Date.now() - since)} ago.</span>
     </div>`}
     ${state === "live" && !leader && html`<div class="banner warning"><${Icon} name="warning" /><span>The server has no contact with a leader, so changes fail. This is the data of ${time(since)}, ${duration(Date.now() - since)} ago.</span></div>`}
   `;

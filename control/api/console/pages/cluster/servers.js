@@ -103,7 +103,7 @@ const contact = (text) => (/^\d{5,}h/.test(text) ? "Never" : text);
 
 function Snapshot() {
   const { value, error } = useData("/v1/agent/self", [["leader"]]);
-  if (error instanceof Refused) return html`Needs the permission to read this agent`;
+  if (error instanceof Refused) return error.status === 403 ? "Needs the permission to read this agent" : error.message;
   if (!value) return null;
   const { last_snapshot_index: last, applied_index: applied } = value.Stats.raft;
   const later = count(Math.max(0, Number(applied) - Number(last)), "entry", "entries");

@@ -1,7 +1,7 @@
 // @ts-check
 // What an operator can do with an instance. Each dialog says what happens, which depends on who keeps the instance registered.
 
-import { url, write } from "../../lib/api.js";
+import { remote, url, write } from "../../lib/api.js";
 import { html, useState } from "../../lib/ui.js";
 import { Action } from "../../parts/action.js";
 import { Code } from "../../parts/page.js";
@@ -16,6 +16,7 @@ import { Weight } from "./weight.js";
 
 /** @param {Entry} entry */
 export function deregister({ Node, Service }) {
+  if (remote.peek()) return write("/v1/catalog/deregister", { Node: Node.Node, ServiceID: Service.ID });
   return write(url`/v1/agent/service/deregister/${Service.ID}?node=${Node.Node}`);
 }
 

@@ -1,7 +1,7 @@
 // @ts-check
 // Maintenance as an operator's decision, which outlasts the registrations of an instance or a node.
 
-import { Refused, url, write } from "../../lib/api.js";
+import { Refused, remote, url, write } from "../../lib/api.js";
 import { notify } from "../../parts/notice.js";
 import { isMaintenance } from "../../parts/status.js";
 
@@ -27,7 +27,11 @@ export async function startMaintenance(node, id, reason) {
 }
 
 /** Consul's route ends a decision too, and also a maintenance that was started with it. @param {string} node @param {string} id */
-export const endMaintenance = (node, id) => write(`${consulRoute(node, id)}&enable=false`);
+export async function endMaintenance(node, id) {
+  // That route does not reach another datacenter.
+  if (remote.peek() && (await write(url`/v1/decisions/maintenance/${node}` + (id && url`?instance=${id}`), undefined, "DELETE"))) return;
+  await write(`${consulRoute(node, id)}&enable=false`);
+}
 
 /** @param {string} node @param {string} id */
 const consulRoute = (node, id) => (id ? url`/v1/agent/service/maintenance/${id}?node=${node}` : url`/v1/agent/maintenance?node=${node}`);
