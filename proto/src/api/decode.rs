@@ -13,7 +13,7 @@ use serde::{Deserialize, forward_to_deserialize_any};
 use serde_json::{Map, Value};
 
 pub(crate) use super::newer_fields::{check_tenancy, is_same_field};
-use super::{loose, newer_fields, unused_fields};
+use super::{loose, newer_fields, synonyms, unused_fields};
 use crate::json;
 
 /// A value that is parsed and dropped, so that it can neither be stored nor logged.
@@ -185,6 +185,7 @@ impl<'a> Loose<'a> {
                 known.push((Cow::Borrowed(*field), name, value));
             }
         }
+        synonyms::keep_one(structure, &mut known);
         Ok(Entries { entries: known.into_iter(), current: None, unknown })
     }
 }

@@ -35,6 +35,7 @@ pub mod proxy;
 pub mod query;
 pub mod session;
 pub mod sidecar;
+mod synonyms;
 pub mod traffic;
 #[cfg(feature = "server")]
 pub mod txn;

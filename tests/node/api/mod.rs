@@ -19,5 +19,6 @@ mod recent_changes;
 mod server;
 mod sessions;
 mod snapshots;
+mod synonyms;
 mod transactions;
 mod troubleshooting;
