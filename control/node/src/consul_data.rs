@@ -22,6 +22,8 @@ use tracing::{error, info};
 use crate::check::Checks;
 use crate::local_state::{LocalState, Writer};
 
+/// The name of the bridge's own node, service and check, and the metadata key that marks a mirrored node or instance.
+pub const BRIDGE: &str = "callboard-bridge";
 /// The file with [`Adopted`].
 const RECORD: &str = "adopted-from-consul.json";
 
@@ -174,10 +176,6 @@ fn check(file: &Value, states: &[Value], node: &Node) -> Result<NewCheck, Invali
     // Maintenance mode has no definition. It is validated as a TTL check.
     let is_maintenance = !file["ChkType"].is_object();
     let mut request = if is_maintenance { json!({"TTL": "1h"}) } else { file["ChkType"].clone() };
-    if let Some(fields) = request.as_object_mut() {
-        // Consul derives these addresses for checks that a proxy exposes.
-        fields.retain(|name, _| !["ProxyHTTP", "ProxyGRPC"].contains(&name.as_str()));
-    }
     for field in ["CheckID", "Name", "Notes", "Status"] {
         request[field] = row[field].clone();
     }

@@ -8,6 +8,7 @@ use std::thread;
 use std::time::Duration;
 
 use callboard_tests::http::Http;
+use callboard_tests::node::MANAGEMENT;
 use callboard_tests::wait;
 use serde_json::json;
 
@@ -176,4 +177,49 @@ fn the_mirrors_of_a_killed_bridge_become_critical_on_both_sides() {
     stage.bridge("status");
     assert_eq!(seen(), [[8], [8]]);
     assert_eq!(callboard.get("/v1/catalog/node/db").json(), json!(null));
+}
+
+#[test]
+#[ignore = "needs Consul: cargo verify"]
+fn mirrored_rows_that_an_arriving_agent_does_not_know_are_removed() {
+    let stage = stage();
+    let [consul, callboard] = stage.sides();
+    let mut host = host(&stage, 1);
+    let _bridge = stage.start(&stage.callboard, "callboard bridge consul", "");
+    let shows = |text: &str| stage.sides().map(|side| side.get("/v1/internal/ui/node/h1").text().contains(text));
+    for (from, start) in [(consul, "callboard agent"), (callboard, "consul agent")] {
+        // The agent's token may not remove these rows, and they are not in its files.
+        let check = json!({"CheckID": "stray-check", "Name": "stray", "ServiceID": "web", "Status": "passing"});
+        wait::until_true("the host's own rows", LIMIT, || passing(from, "web").contains(&1));
+        from.put_json(
+            "/v1/catalog/register",
+            &json!({"Node": "h1", "SkipNodeUpdate": true, "Service": {"Service": "stray"}, "Check": check}),
+        );
+        wait::until_true("the mirror", LIMIT, || shows("stray-check") == [true; 2]);
+        stage.bridge("status");
+        // An agent that is killed leaves the mirror in place.
+        stage.replace(&mut host, None, start);
+        wait::until_true("the rows to go", LIMIT, || shows("stray") == [false; 2] && shows("service:web") == [true; 2]);
+    }
+}
+
+#[test]
+#[ignore = "needs Consul: cargo verify"]
+fn readers_do_not_see_the_token_of_the_watchdog() {
+    let stage = stage();
+    let _bridge = stage.start(&stage.callboard, "callboard bridge consul", "");
+    stage.bridge("status");
+    for side in [&stage.consul, &stage.callboard] {
+        let read = |path: &str| Http::new(side.http.address).get(&format!("/v1/{path}")).text();
+        wait::until_true("the watchdog to run", LIMIT, || read("agent/checks").contains("/v1/txn"));
+        let of_node = ["health/node", "catalog/node", "internal/ui/node"].map(|path| format!("{path}/{}", side.name));
+        let of_service =
+            ["health/service", "health/checks", "catalog/service", "agent/service", "agent/health/service/id"]
+                .map(|path| format!("{path}/callboard-bridge"));
+        let lists = ["agent/checks", "agent/services", "health/state/any", "internal/ui/nodes"].map(str::to_owned);
+        for path in of_node.iter().chain(&of_service).chain(&lists) {
+            let text = read(path);
+            assert!(text.contains("callboard-bridge") && !text.contains(MANAGEMENT), "{path} at {}: {text}", side.name);
+        }
+    }
 }

@@ -5,10 +5,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
+use callboard_proto::api::limits::META_PAIRS_MAX;
 use callboard_proto::check::SERF_HEALTH;
 use serde_json::{Value, json};
 
 use super::ledger::Pairing;
+use super::leftovers::Leftovers;
 use super::report::Round;
 use super::request::{self, Request};
 use super::side::{SIDES, Side, on_both};
@@ -17,7 +19,7 @@ use super::watchdog::{Watchdog, host_check};
 use crate::client::{Api, Target, rows};
 use crate::error::{Failure, Kind};
 use crate::migrate::document::{BRIDGE, Change, RegistryContents, RowKind, without};
-use crate::migrate::hosts::{self, Host, Hosts};
+use crate::migrate::hosts::{self, Host, Hosts, MIRRORED};
 use crate::migrate::write::Writer;
 use crate::output::text;
 
@@ -30,6 +32,7 @@ pub(super) struct Catalog<'a> {
     pairing: &'a Pairing,
     stand_ins: &'a mut StandIns,
     watchdogs: [Watchdog; 2],
+    leftovers: [Leftovers; 2],
     /// The names of the mirrors on each side.
     mirrors: [BTreeSet<String>; 2],
     secrets: [Option<String>; 2],
@@ -39,8 +42,8 @@ pub(super) struct Catalog<'a> {
 
 impl<'a> Catalog<'a> {
     pub(super) fn new(apis: &'a [Api; 2], pairing: &'a Pairing, stand_ins: &'a mut StandIns) -> Self {
-        let (watchdogs, mirrors, secrets, rewritten) = Default::default();
-        Self { apis, pairing, stand_ins, watchdogs, mirrors, secrets, rewritten }
+        let (watchdogs, leftovers, mirrors, secrets, rewritten) = Default::default();
+        Self { apis, pairing, stand_ins, watchdogs, leftovers, mirrors, secrets, rewritten }
     }
 
     /// Brings the mirrors of both sides up to date.
@@ -60,6 +63,7 @@ impl<'a> Catalog<'a> {
         for side in SIDES {
             self.mirrors[side] =
                 self.mirror_to(side, &hosts, &mut round).await.map_err(|failure| side.failed(failure))?;
+            self.leftovers[side].remove(&apis[side], side, &hosts[side], &mut round).await;
             round.counts[side] = hosts[side].values().filter(|host| !host.is_mirror()).count();
         }
         round.notes.extend(self.stand_ins.keys().map(|name| format!("node {name} is moving")));
@@ -216,6 +220,10 @@ fn is_imported(copy: &Host, host: &Host) -> bool {
     !copy.has_agent && copy.services.keys().all(|id| host.services.contains_key(id))
 }
 
+fn has_room(service: &Value) -> bool {
+    service["Meta"].as_object().is_none_or(|meta| meta.len() < META_PAIRS_MAX)
+}
+
 fn is_proxy(service: &Value) -> bool {
     !service["Kind"].is_null()
 }
@@ -228,6 +236,13 @@ fn mirror(mut host: Host, origin: &str) -> Host {
     host.checks.retain(|_, check| check["ServiceID"].as_str().is_none_or(|id| host.services.contains_key(id)));
     for check in host.checks.values_mut() {
         *check = without(check.take(), &["Definition", "Type"]);
+        // An instance without room for the mark must not lose its checks as leftovers.
+        if host.services.get(&text(check, "ServiceID")).is_none_or(has_room) {
+            check["Notes"] = json!(format!("{} {MIRRORED}", text(check, "Notes")).trim_start());
+        }
+    }
+    for service in host.services.values_mut().filter(|service| has_room(service)) {
+        service["Meta"][BRIDGE] = json!(origin.to_lowercase());
     }
     let check = match host.checks.remove(SERF_HEALTH) {
         Some(failed) => host_check(&host.name, "critical", &text(&failed, "Output")),

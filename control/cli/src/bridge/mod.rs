@@ -10,6 +10,7 @@ mod command;
 mod data;
 mod lease;
 mod ledger;
+mod leftovers;
 mod locks;
 mod report;
 mod request;

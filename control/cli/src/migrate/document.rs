@@ -6,12 +6,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+pub(crate) use callboard_node::consul_data::BRIDGE;
 use callboard_proto::check::SERF_HEALTH;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-/// The name of the bridge's own node, service and check, and the metadata key that marks a mirrored node.
-pub(crate) const BRIDGE: &str = "callboard-bridge";
 /// The prefix of the bridge's own keys, which are never copied.
 pub(crate) const BRIDGE_KEYS: &str = "callboard-bridge/";
 /// The version of the document format.

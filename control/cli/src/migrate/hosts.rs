@@ -13,6 +13,8 @@ use crate::output::text;
 
 /// The prefix of metadata keys and address names that a registry sets itself.
 const RESERVED: &str = "consul-";
+/// The end of the notes of a mirrored check.
+pub(crate) const MIRRORED: &str = "(mirrored by callboard-bridge)";
 const NODE: [&str; 4] = ["Node", "Address", "TaggedAddresses", "Meta"];
 
 const SERVICE: [&str; 14] = [
@@ -46,23 +48,28 @@ pub(crate) struct Host {
     pub(crate) services: BTreeMap<String, Value>,
     /// By id. `serfHealth` is among them only while it fails.
     pub(crate) checks: BTreeMap<String, Value>,
+    /// The mirrored instances and checks that an agent found on its node, and has neither replaced nor removed. They are
+    /// not among the others.
+    pub(crate) leftovers: Vec<(RowKind, Value)>,
     pub(crate) has_agent: bool,
     pub(crate) is_server: bool,
 }
 
 impl Host {
     fn parse(mut found: Value) -> Host {
-        let by_id = |list: Value, id: &str, fields: &[&str]| -> BTreeMap<String, Value> {
-            let own = rows(list).into_iter().filter(|row| row["ID"] != BRIDGE && row["ServiceID"] != BRIDGE);
+        let (mut services, mut checks) = (rows(found["Services"].take()), rows(found["Checks"].take()));
+        let has_agent = checks.iter().any(|check| check["CheckID"] == SERF_HEALTH) && !text(&found, "ID").is_empty();
+        let leftovers = if has_agent { take_mirrored(&mut services, &mut checks) } else { Vec::new() };
+        let by_id = |list: Vec<Value>, id: &str, fields: &[&str]| -> BTreeMap<String, Value> {
+            let own = list.into_iter().filter(|row| row["ID"] != BRIDGE && row["ServiceID"] != BRIDGE);
             own.map(|row| (text(&row, id), kept(&unreserved(row, "TaggedAddresses"), fields))).collect()
         };
-        let mut services = by_id(found["Services"].take(), "ID", &SERVICE);
-        let mut checks = by_id(found["Checks"].take(), "CheckID", &CHECK);
+        let mut services = by_id(services, "ID", &SERVICE);
+        let mut checks = by_id(checks, "CheckID", &CHECK);
         let is_server = services.remove(CONSUL_SERVICE).is_some();
-        let has_agent = checks.contains_key(SERF_HEALTH) && !text(&found, "ID").is_empty();
         checks.retain(|id, check| id != SERF_HEALTH || check["Status"] != "passing");
         let node = kept(&unreserved(found, "Meta"), &NODE);
-        Host { name: text(&node, "Node"), node, services, checks, has_agent, is_server }
+        Host { name: text(&node, "Node"), node, services, checks, leftovers, has_agent, is_server }
     }
 
     /// Whether an agent runs on the node, and responds.
@@ -91,6 +98,16 @@ impl Host {
             contents.put(RowKind::Check, format!("{name}/{id}"), named(check));
         }
     }
+}
+
+/// Takes out the rows with the bridge's mark. The checks of such an instance go with it, and are not returned.
+fn take_mirrored(services: &mut Vec<Value>, checks: &mut Vec<Value>) -> Vec<(RowKind, Value)> {
+    let services = services.extract_if(.., |service| !service["Meta"][BRIDGE].is_null());
+    let mut taken: Vec<_> = services.map(|service| (RowKind::Service, service)).collect();
+    checks.retain(|check| taken.iter().all(|(_, service)| service["ID"] != check["ServiceID"]));
+    let checks = checks.extract_if(.., |check| text(check, "Notes").ends_with(MIRRORED));
+    taken.extend(checks.map(|check| (RowKind::Check, check)));
+    taken
 }
 
 fn unreserved(mut row: Value, field: &str) -> Value {

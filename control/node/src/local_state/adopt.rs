@@ -7,6 +7,7 @@ use callboard_proto::{Instance, InstanceId, NodeName};
 use callboard_registry::Registry;
 
 use super::entry::{Entry, Key, Registered, Writer, is_of_agent};
+use crate::consul_data::BRIDGE;
 
 /// The services and checks on a node that were registered with its agent, as far as the rows show it.
 pub(super) fn registered_on(registry: &Registry, node: &NodeName) -> Vec<(Key, Entry)> {
@@ -28,7 +29,12 @@ pub(super) fn registered_on(registry: &Registry, node: &NodeName) -> Vec<(Key, E
 }
 
 fn may_be_of_agent(instance: &Instance) -> bool {
-    instance.service.as_str() != CONSUL_SERVICE && !registers_itself(instance)
+    instance.service.as_str() != CONSUL_SERVICE && !registers_itself(instance) && !is_mirrored(instance)
+}
+
+/// Whether the bridge wrote the row, while the host ran Consul.
+pub(super) fn is_mirrored(instance: &Instance) -> bool {
+    instance.meta.get(BRIDGE).is_some()
 }
 
 /// Whether an application keeps the instance registered. Rows of earlier releases show it only if the SDK registered them.

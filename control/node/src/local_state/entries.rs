@@ -10,7 +10,7 @@ use callboard_proto::check::{CheckOwner, SERF_HEALTH};
 use callboard_proto::{Check, CheckId, Index, Instance, InstanceId, Node, NodeName};
 use callboard_registry::{Command, Missing, NodeUpdate, Prune, Registration, Registry, RowChange};
 
-use super::adopt::{registered_on, registers_itself};
+use super::adopt::{is_mirrored, registered_on, registers_itself};
 use super::attempt::Attempt;
 use super::effect::Effect;
 use super::entry::{Entry, Key, Registered, Writer, is_of_agent, same_check, same_service, to_restore};
@@ -332,6 +332,7 @@ impl Entries {
                 && let Some(instance) = &mut ours.instance
                 && let Some(theirs) = registry.registration(&self.node, &instance.id)
                 && theirs.modified > instance.modified
+                && !is_mirrored(theirs)
                 && !same_service(instance, theirs)
             {
                 let checks = registry.checks_of(&self.node, &theirs.id);
