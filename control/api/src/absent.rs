@@ -14,7 +14,7 @@ const ABSENT: [(&str, &str); 10] = [
     ("/v1/operator/utilization", ENTERPRISE),
     ("/v1/partition", ENTERPRISE),
     ("/v1/peering/", PEERING),
-    ("/v1/internal/federation-state", "a cluster is one datacenter"),
+    ("/v1/internal/federation-state", "mesh gateways are not supported"),
 ];
 
 /// Why a path of Consul's API is unknown here; `None` if Consul does not have it either.

@@ -192,6 +192,9 @@ impl Read {
         );
         if self.options.cached {
             stamp_cache(&mut response, call);
+            if !known_leader {
+                response.headers_mut().insert(http::header::AGE, last_contact.as_secs().into());
+            }
         }
         if answers.iter().any(|answer| answer.left_out) {
             reply::mark_filtered(&mut response);

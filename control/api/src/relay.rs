@@ -49,7 +49,9 @@ pub(crate) fn answered_by(api: &Api, route: &str, method: &Method, params: &Para
         || ["/v1/event/", "/v1/status/"].iter().any(|prefix| route.starts_with(prefix))
         || route == "/v1/openapi.json"
         || !route.starts_with("/v1/");
-    if is_own {
+    // Only servers know other datacenters.
+    let is_about_links = route == "/v1/agent/members" && matches!(params.get("wan"), Some("" | "1" | "true"));
+    if is_own && !is_about_links {
         AnsweredBy::ThisNode
     } else if *method == Method::GET && !is_mesh(route) && route != SNAPSHOT {
         AnsweredBy::Server

@@ -142,6 +142,13 @@ impl Port {
             };
         }
         match (datacenter, self.handlers.iter().find(|handler| path.starts_with(handler.prefix()))) {
+            // An empty registry would say that every service is gone.
+            (Some(_), Some(_))
+                if self.links.0.cluster.registry().nodes().next().is_none()
+                    && self.links.0.cluster.leader_address().is_empty() =>
+            {
+                text(StatusCode::INTERNAL_SERVER_ERROR, "No cluster leader".to_owned())
+            }
             (Some(datacenter), Some(handler)) => handler.answer_link(datacenter, request).await,
             (Some(_), None) => text(StatusCode::NOT_FOUND, "links have no such route".to_owned()),
             (None, _) => text(StatusCode::FORBIDDEN, "this port is for the servers of linked datacenters".to_owned()),

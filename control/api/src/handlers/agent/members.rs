@@ -113,7 +113,7 @@ pub(crate) fn own(api: &Api) -> Value {
     shown(api, info, status)
 }
 
-/// The servers of all datacenters, with their node names. A client agent knows those of its own datacenter.
+/// The servers of all datacenters, with their node names. A read replica knows those of its own datacenter.
 fn wan_members(api: &Api) -> Vec<(String, Value)> {
     let (links, members) = (&api.links, api.cluster.members());
     let others = links.all().into_iter().map(|link| (link.datacenter, link.servers, link.error.is_none()));
