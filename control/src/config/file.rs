@@ -15,7 +15,7 @@ use super::sections::{
     PortKeys, RETIRED, SocketKeys, TelemetryKeys, TlsKeys, UiKeys,
 };
 
-const ONE_DATACENTER: &str = "only one datacenter is supported";
+const NO_MESH_GATEWAYS: &str = "mesh gateways are not supported";
 const OWN_LOG: &str = "it tunes Consul's log store, which is not used";
 const OWN_GOSSIP: &str = "gossip timing cannot be changed";
 const COMMERCIAL: &str = "a feature of Consul Enterprise";
@@ -58,6 +58,10 @@ keys! {
         pub(super) tagged_addresses: BTreeMap<String, String>,
         /// The address by which other datacenters reach this node, and its tagged address `wan`. Default: the advertised address.
         pub(super) advertise_addr_wan: Option<String>,
+        /// The tagged address `wan_ipv4` of this node.
+        pub(super) advertise_addr_wan_ipv4: Option<String>,
+        /// The tagged address `wan_ipv6` of this node.
+        pub(super) advertise_addr_wan_ipv6: Option<String>,
         /// The addresses of HTTP, DNS and gRPC, separated by spaces. Default: `"127.0.0.1"`.
         pub(super) client_addr: Option<String>,
         /// The address of the gossip port. Default: as `bind_addr`.
@@ -231,8 +235,6 @@ keys! {
         acl_disabled_ttl: RETIRED,
         acl_enforce_version_8: RETIRED,
         ae_interval: "the agent compares its services with the registry by itself",
-        advertise_addr_wan_ipv4: "set advertise_addr_wan",
-        advertise_addr_wan_ipv6: "set advertise_addr_wan",
         advertise_reconnect_timeout: "reconnect_timeout applies to all nodes",
         atlas_acl_token: RETIRED,
         atlas_endpoint: RETIRED,
@@ -252,7 +254,7 @@ keys! {
         disable_kv_key_validation: "the rules for keys cannot be changed",
         disable_update_check: NO_CALL_HOME,
         discovery_max_stale: "clients choose the consistency of each read",
-        enable_acl_replication: ONE_DATACENTER,
+        enable_acl_replication: "tokens are always replicated",
         enable_central_service_config: "config entries are always served",
         enable_debug: "no profiling endpoints are served",
         enable_xds_load_balancing: INTERNAL,
@@ -266,9 +268,9 @@ keys! {
         license_update_max_time: COMMERCIAL,
         locality: COMMERCIAL,
         partition: COMMERCIAL,
-        peering: ONE_DATACENTER,
-        primary_gateways: ONE_DATACENTER,
-        primary_gateways_interval: ONE_DATACENTER,
+        peering: "cluster peering is not supported",
+        primary_gateways: NO_MESH_GATEWAYS,
+        primary_gateways_interval: NO_MESH_GATEWAYS,
         protocol: "there is only one protocol version",
         raft_boltdb: OWN_LOG,
         raft_logstore: OWN_LOG,

@@ -193,10 +193,10 @@ pub struct AgentFlags {
 #[derive(Debug, Clone, Default, Args)]
 #[command(rename_all = "kebab-case")]
 pub struct UnneededFlags {
-    /// Ignored: only one datacenter is supported
+    /// Ignored: links are retried without end
     #[arg(long = "retry-max-wan", hide = true)]
     retry_max_wan: Option<i64>,
-    /// Ignored: only one datacenter is supported
+    /// Ignored: mesh gateways are not supported
     #[arg(long = "primary-gateway", hide = true)]
     primary_gateway: Vec<String>,
     /// Ignored: the node id is always random

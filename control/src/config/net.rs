@@ -205,11 +205,16 @@ fn tagged(file: &FileConfig, host: &Host) -> Result<BTreeMap<String, String>, Co
     for (tag, text) in file.tagged_addresses.iter().filter(|(tag, _)| !matches!(tag.as_str(), "lan" | "wan")) {
         tagged.insert(tag.clone(), template::expand(text, host).map_err(|reason| invalid("tagged_addresses", reason))?);
     }
-    for (family, text) in [("ipv4", &file.advertise_addr_ipv4), ("ipv6", &file.advertise_addr_ipv6)] {
-        let (key, Some(text)) = (format!("advertise_addr_{family}"), text) else { continue };
-        let ip = ips(&key, text, host)?.into_iter().find(|ip| ip.is_ipv4() == (family == "ipv4"));
+    for (tag, text) in [
+        ("lan_ipv4", &file.advertise_addr_ipv4),
+        ("lan_ipv6", &file.advertise_addr_ipv6),
+        ("wan_ipv4", &file.advertise_addr_wan_ipv4),
+        ("wan_ipv6", &file.advertise_addr_wan_ipv6),
+    ] {
+        let (key, Some(text)) = (format!("advertise_addr_{}", tag.trim_start_matches("lan_")), text) else { continue };
+        let ip = ips(&key, text, host)?.into_iter().find(|ip| ip.is_ipv4() == tag.ends_with('4'));
         let ip = ip.ok_or_else(|| invalid(&key, format!("{text:?} is not an address of that family")))?;
-        tagged.insert(format!("lan_{family}"), ip.to_string());
+        tagged.insert(tag.to_owned(), ip.to_string());
     }
     Ok(tagged)
 }

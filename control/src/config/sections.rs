@@ -35,7 +35,7 @@ keys! {
         token_ttl: CACHE,
         policy_ttl: CACHE,
         role_ttl: CACHE,
-        enable_token_replication: "only one datacenter is supported",
+        enable_token_replication: "tokens are always replicated",
         msp_disable_bootstrap: "a feature of Consul Enterprise",
     }
 }
@@ -111,7 +111,7 @@ keys! {
         pub(super) ca_config: Option<Value>,
     }
     unneeded {
-        enable_mesh_gateway_wan_federation: "only one datacenter is supported",
+        enable_mesh_gateway_wan_federation: "mesh gateways are not supported",
         proxy: RETIRED,
         proxy_defaults: RETIRED,
         enable_serverless_plugin: "a feature of Consul Enterprise",
