@@ -5,6 +5,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
+use callboard_tests::datacenter::WanServer;
 use callboard_tests::needs;
 use callboard_tests::node::{MANAGEMENT, Node};
 use callboard_tests::process::Process;
@@ -49,6 +50,18 @@ fn the_go_client_registers_locks_configures_and_watches() {
         .did("writes service-defaults, a service-resolver and an api-gateway, and reads them with the same durations");
     client.did("a watch goes on after the node was killed and started again, and registrations and locks are there");
     client.hold();
+}
+
+#[test]
+#[ignore = "needs Go: cargo verify"]
+fn the_go_client_calls_another_datacenter() {
+    let mut command = Command::new(needs::go("callboard-interop-go"));
+    let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
+    let [near, far] = ["dc1", "dc2"].map(|name| WanServer::alone(name, folder.path(), &json!({})));
+    near.link(&far);
+    let mut process =
+        Process::start(command.arg("datacenters").env("CONSUL_HTTP_ADDR", near.member.http.address.to_string()));
+    assert!(process.wait(STEP).success(), "{}", process.stderr());
 }
 
 /// Terraform plans a change of every value that comes back in another form.

@@ -1,7 +1,8 @@
 // Uses Consul's official Go client: registration without weights, locks, config entries and watches. Prints a line per
 // step. Between "first" and "second" the test kills the node, starts it again, and writes the watched key.
 //
-// With the argument "resources", it makes the calls of Terraform's Consul provider instead.
+// With the argument "resources", it makes the calls of Terraform's Consul provider instead, and with "datacenters" those
+// that name a datacenter.
 //
 // The environment names the node and the token: CONSUL_HTTP_ADDR, CONSUL_HTTP_TOKEN.
 package main
@@ -24,6 +25,10 @@ func main() {
 	must(err)
 	if len(os.Args) > 1 && os.Args[1] == "resources" {
 		resources(client)
+		return
+	}
+	if len(os.Args) > 1 && os.Args[1] == "datacenters" {
+		datacenters(client)
 		return
 	}
 	registration(client)

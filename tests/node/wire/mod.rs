@@ -8,7 +8,9 @@
 
 mod acl_differences;
 mod compare;
+mod datacenters;
 mod differences;
+mod federation;
 mod names;
 mod reads;
 mod recorded;

@@ -20,10 +20,10 @@ const INTENDED: &[(&str, &str)] = &[
 ];
 
 /// A query with its response code and sections.
-struct Recorded {
+pub(crate) struct Recorded {
     query: String,
-    code: String,
-    sections: [BTreeSet<String>; 3],
+    pub(crate) code: String,
+    pub(crate) sections: [BTreeSet<String>; 3],
 }
 
 /// Sends every recorded query. Returns a row for each, and the unexplained differences.
@@ -55,7 +55,7 @@ pub(crate) fn ask_all(dns: Dns) -> (Vec<Row>, Vec<String>) {
     (rows, unexplained)
 }
 
-fn read(text: &str) -> Recorded {
+pub(crate) fn read(text: &str) -> Recorded {
     let (query, rest) = text.split_once('\n').expect("a query is a line");
     let status =
         rest.split("status: ").nth(1).and_then(|rest| rest.split(',').next()).expect("a response has a status");
@@ -72,7 +72,7 @@ fn read(text: &str) -> Recorded {
 }
 
 /// Sends the query that these arguments of `dig` describe.
-fn ask(dns: Dns, arguments: &str) -> Recorded {
+pub(crate) fn ask(dns: Dns, arguments: &str) -> Recorded {
     let (mut payload_size, mut tcp, mut name, mut kind) = (Some(1232), false, "", RecordType::A);
     for word in arguments.split_whitespace() {
         match word {

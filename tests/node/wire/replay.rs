@@ -122,7 +122,7 @@ pub(crate) fn play(recording: &str, http: Http, listed: Vec<Difference>) -> Repl
 }
 
 /// The differences from the recorded response, each at `status`, `header X`, `text`, `json` or a path in the JSON.
-fn compare_reply(exchange: &Value, reply: &Reply) -> BTreeSet<(String, String)> {
+pub(crate) fn compare_reply(exchange: &Value, reply: &Reply) -> BTreeSet<(String, String)> {
     let mut found = BTreeSet::new();
     let status = exchange["status"].as_u64().expect("a response has a status");
     if status != u64::from(reply.status) {
@@ -212,12 +212,19 @@ fn normalized(path: &str, value: &Value) -> Value {
         path if path.starts_with("/v1/operator/") => servers(value),
         // Later versions add the partition to ids (contract, 20.3).
         path if path.starts_with("/v1/discovery-chain/") => {
-            let text = value.to_string().replace(".default.default.dc1\"", ".default.dc1\"");
+            let text = (1..=3).fold(value.to_string(), |text, n| {
+                text.replace(&format!(".default.default.dc{n}\""), &format!(".default.dc{n}\""))
+            });
             serde_json::from_str(&text).expect("the text is still JSON")
         }
         // Sessions are listed by id, which is random; compare them by age.
         path if path.starts_with("/v1/session/") => {
             sorted(value, &|value| format!("{:020}", value["CreateIndex"].as_u64().unwrap_or_default()))
+        }
+        // These are ordered by round trip, or not at all.
+        "/v1/catalog/datacenters" | "/v1/agent/members?wan=1" => sorted(value, &|value| value.to_string()),
+        path if path.contains("/execute") => {
+            sorted(value, &|value| format!("{}{}", value["Service"]["ID"], value["CheckID"]))
         }
         path if path.starts_with("/v1/catalog/services") => sorted(value, &|value| value.to_string()),
         _ => sorted(value, &|value| format!("{}{}", value["ServiceID"], value["CheckID"])),
