@@ -56,7 +56,7 @@ pub(super) fn open(config: &Config) -> Result<TcpListener, String> {
             info!(port = "between datacenters", needs, "what callers need on a port");
         }
         Err(reason) if config.cluster.wan.retry_join.is_empty() && config.cluster.wan.primary.is_none() => {
-            info!(reason, "no links to other datacenters")
+            info!(reason, "no links to other datacenters");
         }
         Err(reason) => warn!(reason, "no links, although retry_join_wan or primary_datacenter needs them"),
     }

@@ -1,4 +1,5 @@
 //! Several datacenters.
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod copies;
 mod links;

@@ -1,4 +1,5 @@
 //! Intentions at each enforcer: the SDK's servers, the sidecar and Envoy.
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod caller;
 mod enforcer;

@@ -64,7 +64,7 @@ struct Bridge<'a> {
 impl Bridge<'_> {
     async fn persist(&mut self) -> Result<(), Failure> {
         let mut last = String::new();
-        while let Err(failure) = self.work().await {
+        while let Err(failure) = Box::pin(self.work()).await {
             let was_active = self.report.borrow().leader.is_some();
             if self.is_first && matches!(failure.kind, Kind::Usage | Kind::Denied) {
                 return Err(failure);

@@ -66,7 +66,7 @@ impl<'a> AccessReader<'a> {
             Rights::Unchecked => return Ok(()),
             Rights::Management { .. } => {}
             Rights::Limited => {
-                contents.lose("rows that the token may not read; use one with only the policy global-management")
+                contents.lose("rows that the token may not read; use one with only the policy global-management");
             }
         }
         // Tokens are read first, so that the policies and roles of a new token are found too.
