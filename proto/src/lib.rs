@@ -47,6 +47,7 @@ pub mod prepared;
 #[cfg(feature = "schema")]
 mod schema;
 pub mod session;
+pub mod spill;
 pub mod text;
 
 pub use check::{Check, CheckStatus};

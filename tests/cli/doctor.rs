@@ -73,8 +73,7 @@ fn each_fault_of_a_node_or_service_is_found_with_its_remedy() {
     remote["Service"]["Service"] = "local".into();
     let _ = node.http.put_json("/v1/catalog/register", &remote).ok();
     register(&node, &service("ruled", open));
-    let rule =
-        json!({"Kind": "service-resolver", "Name": "ruled", "Redirect": {"Service": "ruled", "Datacenter": "dc9"}});
+    let rule = json!({"Kind": "service-resolver", "Name": "ruled", "DefaultSubset": "a", "Subsets": {"a": {"Filter": "Node.Meta.rack == a"}}});
     let _ = node.http.put_json("/v1/config", &rule).ok();
 
     let member = |name: &str, status: u8, release: &str| {

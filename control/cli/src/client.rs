@@ -250,6 +250,19 @@ impl Api {
         Self { stale: false, ..self }
     }
 
+    /// The same API for another datacenter.
+    pub(crate) fn for_datacenter(&self, datacenter: &str) -> Self {
+        Self { datacenter: Some(datacenter.to_owned()), ..self.clone() }
+    }
+
+    /// The datacenter that requests go to.
+    pub(crate) async fn asked_datacenter(&self) -> Result<String, Failure> {
+        match &self.datacenter {
+            Some(name) => Ok(name.clone()),
+            None => Ok(self.client.catalog_datacenters().await?.into_iter().next().unwrap_or_default()),
+        }
+    }
+
     /// The target with the parameters from the flags.
     pub(crate) fn full(&self, target: Target, reads: bool) -> String {
         target.maybe("dc", self.datacenter.as_deref()).flag("stale", reads && self.stale).as_str().to_owned()

@@ -198,6 +198,10 @@ impl Server {
             authority.clone(),
             identity.clone(),
             telemetry.clone(),
+            callboard_xds::OtherDatacenters {
+                copies: copies.clone(),
+                translates_addresses: config.http.translate_addresses,
+            },
             stop.clone(),
         );
         // Nothing above may wait for another node: this node receives no Raft messages until here.

@@ -8,6 +8,8 @@ use crate::message::Node;
 
 /// The header with the node name of a client agent that relays the stream. IDs of proxies are unique only on their node.
 pub(crate) const AGENT_HEADER: &str = "x-callboard-agent";
+/// The header in which a client agent passes on its `translate_wan_addrs`, as 0 or 1.
+pub(crate) const TRANSLATE_HEADER: &str = "x-callboard-translate-addresses";
 
 /// A client of xDS, from the first request of its stream.
 #[derive(Debug)]
@@ -21,6 +23,8 @@ pub(crate) struct Client {
     pub(crate) service: String,
     pub(crate) zone: String,
     pub(crate) token: Option<Secret>,
+    /// The setting of its client agent, if it has one.
+    pub(crate) translates_addresses: Option<bool>,
 }
 
 impl Client {
@@ -43,6 +47,7 @@ impl Client {
             id: node.id,
             node_name: text("node_name")
                 .or_else(|| String::from_utf8(headers.get(AGENT_HEADER)?.as_bytes().to_vec()).ok()),
+            translates_addresses: headers.get(TRANSLATE_HEADER).map(|value| value == "1"),
             service: node.cluster,
             zone: node.locality.unwrap_or_default().zone,
             token: token.map(|token| Secret::new(&token)),

@@ -8,17 +8,19 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Once, Weak};
 
 use callboard_cluster::Cluster;
-use callboard_cluster::acl::Access;
+use callboard_cluster::acl::{Access, Secret};
 use callboard_node::catalog::client_rules::remove_unusable;
 use callboard_node::catalog::grpc_rules::ignored_by_grpc;
 use callboard_node::catalog::service_entry;
 use callboard_node::connect::domain;
+use callboard_node::copies::{Copies, CopyView, instance_for_wan, node_for_wan};
 use callboard_proto::acl::{Level, Resource as AclResource};
 use callboard_proto::api::discovery_chain::{Chain, ChainRequest, Target};
 use callboard_proto::api::health::ServiceEntry;
 use callboard_proto::config_entry::compile::Asked;
 use callboard_proto::config_entry::{ConfigEntry, EntryKind, UpstreamConfig};
 use callboard_proto::filter::Filter;
+use callboard_proto::spill::{self, Capacity};
 use callboard_proto::text::Text;
 use callboard_proto::{CheckStatus, Index, Instance, InstanceId, Node, ServiceName, ports};
 use callboard_registry::{CHAIN_KINDS, ChangedTopics, Registry, Topic};
@@ -29,7 +31,9 @@ use tracing::warn;
 use crate::build::{self, Backend, ClientKind, Input, Resource};
 use crate::ignored::{Held, IgnoredRules};
 use crate::message::Cluster as ClusterMessage;
+use crate::remote::{Expiry, RemoteKey, Triggers};
 use crate::removal;
+use crate::shares::{self, Shares};
 
 /// The metadata key of an instance or a node for its zone.
 const ZONE: &str = "zone";
@@ -47,6 +51,7 @@ pub(crate) struct FeedKey {
     pub(crate) settings: String,
     /// See [`rights`].
     pub(crate) rights: Option<String>,
+    pub(crate) remote: RemoteKey,
 }
 
 impl FeedKey {
@@ -139,6 +144,8 @@ pub(crate) struct Built {
     /// Whether any instance of a target is registered.
     pub(crate) is_known: bool,
     backends: BTreeMap<String, Vec<Backend>>,
+    shares: Shares,
+    expiry: Option<Expiry>,
     _ignored: Held,
 }
 
@@ -147,6 +154,7 @@ impl Built {
     pub(crate) fn topics(&self) -> impl Iterator<Item = Topic> {
         let services = self.chain.targets.values().filter_map(|target| ServiceName::parse(&target.service).ok());
         let rules = CHAIN_KINDS.into_iter().map(Topic::Config).chain([Topic::CaRoots]);
+        let rules = rules.chain(self.expiry.as_ref().map(|expiry| expiry.topic.clone()));
         rules.chain(services.map(|name| Topic::Service(name.folded())).collect::<Vec<_>>())
     }
 }
@@ -157,6 +165,8 @@ pub(crate) struct Source<'a> {
     pub(crate) datacenter: &'a Text,
     /// The permissions that the key of the feed stands for.
     pub(crate) access: &'a Access,
+    pub(crate) token: &'a Secret,
+    pub(crate) copies: &'a Copies,
 }
 
 impl Feed {
@@ -165,7 +175,9 @@ impl Feed {
         let mut built = self.built.lock();
         // Read under the lock, so that an older state never replaces a newer one.
         let registry = source.cluster.registry();
-        if let Some(built) = built.as_ref().filter(|built| built.age == self.age(&registry, &built.chain)) {
+        if let Some(built) = built.as_ref().filter(|built| built.age == self.age(&registry, &built.chain))
+            && !built.expiry.as_ref().is_some_and(Expiry::is_over)
+        {
             return Some(built.clone());
         }
         match self.build(source, &registry, built.as_deref()) {
@@ -195,7 +207,9 @@ impl Feed {
         let override_protocol =
             if self.key.client == ClientKind::Envoy { settings.protocol.clone() } else { String::new() };
         let (service, request) = (self.key.called().0, &ChainRequest { override_protocol, ..ChainRequest::default() });
-        let asked = Asked { service, datacenter: source.datacenter, trust_domain: &trust_domain, request };
+        let (service, datacenter) = spill::split(service);
+        let datacenter = datacenter.unwrap_or(source.datacenter);
+        let asked = Asked { service, datacenter, trust_domain: &trust_domain, request };
         let mut chain = registry.chain(asked).map_err(|error| error.to_string())?;
         let mut ignored = match self.key.client {
             ClientKind::Envoy => Vec::new(),
@@ -204,13 +218,32 @@ impl Feed {
         ignored.extend(remove_unusable(&mut chain));
         let mut backends = BTreeMap::new();
         let mut is_known = false;
-        for target in chain.targets.values().filter(|target| target.datacenter == **source.datacenter) {
-            let (mut now, listed) = self.backends(registry, target, source)?;
+        let (mut capacities, mut triggers) = (BTreeMap::new(), Triggers::default());
+        for target in chain.targets.values() {
+            let mut copy = None;
+            if !target.datacenter.eq_ignore_ascii_case(source.datacenter) {
+                match triggers.read(source.copies, &self.key.remote, source.token, target) {
+                    Ok(view) => copy = view,
+                    Err(reason) => ignored.push(format!("target {}: {reason}", target.id)),
+                }
+                if copy.is_none() {
+                    continue;
+                }
+            }
+            let (mut now, listed, mut capacity) = self.backends(registry, copy.as_ref(), target, source)?;
             is_known |= !listed.is_empty();
             if let Some(old) = before.and_then(|before| before.backends.get(&target.id)) {
-                now.extend(self.kept(source.cluster, target, old, &now, &listed));
+                for kept in self.kept(source.cluster, target, old, &now, &listed) {
+                    capacity.add(kept.weight, kept.weight);
+                    now.push(kept);
+                }
             }
             backends.insert(target.id.clone(), now);
+            capacities.insert(target.id.clone(), capacity);
+        }
+        let shares = before.map_or(&Shares::default(), |before| &before.shares).next(registry, &mut chain, &capacities);
+        if !shares.returning.is_empty() {
+            triggers.after(shares::STEP);
         }
         let input = Input {
             service: &self.key.service,
@@ -219,6 +252,7 @@ impl Feed {
             client: self.key.client,
             zone: &self.key.zone,
             backends: &backends,
+            shares: &shares.by_target,
         };
         let resources = build::build(&input);
         let encode = |cluster: &ClusterMessage| Arc::new(Resource::new(cluster.name.clone(), cluster));
@@ -232,18 +266,26 @@ impl Feed {
             is_known,
             chain,
             backends,
+            shares,
+            expiry: triggers.start(source.cluster, service),
             _ignored: self.ignored.hold(service, ignored),
         })
     }
 
-    /// The callable instances of a target that the client may read, and the addresses of all registered ones.
+    /// The callable instances of a target that the client may read, the addresses of all registered ones, and their
+    /// capacity. Those of a remote target are in `copy`.
     fn backends(
         &self,
         registry: &Arc<Registry>,
+        copy: Option<&CopyView>,
         target: &Target,
         source: &Source<'_>,
-    ) -> Result<(Vec<Backend>, Addresses), String> {
-        let Source { datacenter, access, .. } = source;
+    ) -> Result<(Vec<Backend>, Addresses, Capacity), String> {
+        let (registry, access) = copy.map_or((registry, source.access), |copy| (&copy.registry, &copy.access));
+        let datacenter = &Text::from(target.datacenter.as_str());
+        let translates = copy.is_some() && self.key.remote.translates_addresses;
+        let mut capacity = Capacity::default();
+        capacity.is_cut_off = copy.is_some_and(|copy| !copy.is_live);
         // A stored rule may name a service that cannot exist, which must not stop the other rules.
         let Ok(name) = ServiceName::parse(&target.service) else { return Ok(Default::default()) };
         let filter = Filter::<ServiceEntry>::parse(&target.subset.filter).map_err(|error| error.to_string())?;
@@ -253,6 +295,8 @@ impl Feed {
         };
         let (mut callable, mut listed) = (Vec::new(), Addresses::new());
         for (node, instance) in rows {
+            let translated = translates.then(|| (Arc::new(node_for_wan(node)), Arc::new(instance_for_wan(instance))));
+            let (node, instance) = translated.as_ref().map_or((node, instance), |(node, instance)| (node, instance));
             // Both gRPC and Envoy need an IP address.
             let address = if instance.address.is_empty() { &node.address } else { &instance.address };
             let Ok(address) = address.parse::<IpAddr>() else { continue };
@@ -270,12 +314,16 @@ impl Feed {
             let weight = weight(registry, node, instance, target.subset.only_passing);
             let is_meant =
                 target.subset.filter.is_empty() || filter.matches(&service_entry(registry, node, instance, datacenter));
-            if weight > 0 && port > 0 && is_meant {
+            if port == 0 || !is_meant {
+                continue;
+            }
+            capacity.add(weight, instance.weights.passing.into());
+            if weight > 0 {
                 let zone = instance.meta.get(ZONE).or_else(|| node.meta.get(ZONE)).cloned().unwrap_or_default();
                 callable.push(Backend { address, port, weight, zone });
             }
         }
-        Ok((callable, listed))
+        Ok((callable, listed, capacity))
     }
 
     /// The removed instances of a target that clients keep, because nearly all disappeared at once.

@@ -15,9 +15,11 @@ mod message;
 mod proxy;
 mod rejected;
 mod relay;
+mod remote;
 mod removal;
 mod serve;
 mod services;
+mod shares;
 mod stream;
 mod view;
 
@@ -25,6 +27,7 @@ use std::sync::Arc;
 
 use tokio_util::sync::CancellationToken;
 
+pub use self::remote::OtherDatacenters;
 pub use self::serve::{GrpcListener, answer_agents, serve};
 use callboard_cluster::Cluster;
 use callboard_cluster::acl::Acl;
@@ -39,6 +42,7 @@ pub struct Xds {
     authority: Authority,
     identity: Arc<Identity>,
     telemetry: Arc<Telemetry>,
+    others: OtherDatacenters,
     feeds: feed::Feeds,
     started: tokio::time::Instant,
     stop: CancellationToken,
@@ -53,10 +57,11 @@ impl Xds {
         authority: Authority,
         identity: Arc<Identity>,
         telemetry: Arc<Telemetry>,
+        others: OtherDatacenters,
         stop: CancellationToken,
     ) -> Arc<Xds> {
         let feeds = feed::Feeds::new(telemetry.xds().ignored_rules.clone());
         let started = tokio::time::Instant::now();
-        Arc::new(Xds { cluster, acl, authority, identity, telemetry, feeds, started, stop })
+        Arc::new(Xds { cluster, acl, authority, identity, telemetry, others, feeds, started, stop })
     }
 }

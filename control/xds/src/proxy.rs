@@ -11,15 +11,15 @@ use callboard_proto::api::decode::Unknown;
 use callboard_proto::api::proxy::ProxyRequest;
 use callboard_proto::config_entry::{EntryKind, UpstreamConfig};
 use callboard_proto::enforce::decisions;
-use callboard_proto::{Instance, Node, NodeName};
+use callboard_proto::{Instance, Node, NodeName, spill};
 use callboard_registry::{Registry, Topic};
 use serde_json::{Value, json};
 use tonic::Status;
 
 use crate::Xds;
 use crate::build::{
-    ClientKind, Inbound, Input, Resource, exposed, inbound, intention_filters, secrets, tcp_callers, upstream_listener,
-    with_tls,
+    ANY_DATACENTER, ClientKind, Inbound, Input, Resource, exposed, inbound, intention_filters, secrets, tcp_callers,
+    upstream_listener, with_tls,
 };
 use crate::client::Client;
 use crate::feed::{Built, FeedKey, rights, settings};
@@ -77,25 +77,36 @@ async fn view_in(xds: &Xds, client: &Client, registry: &Arc<Registry>) -> Result
     let own = ProxySettings::read(&found.proxy, &entries, &xds.identity.datacenter);
     let notes = own.notes.iter().map(|note| format!("proxy of {service}: {note}"));
     let ignored = Some(xds.feeds.ignored.hold(service, notes.collect()));
+    let token = xds.acl.token_of(client.token.as_ref());
+    let remote = xds.others.key(&token, client.translates_addresses);
     let mut feeds = Vec::with_capacity(own.upstreams.len());
     for upstream in &own.upstreams {
-        let settings = own_settings(settings(registry, service, &upstream.service), upstream.config.clone());
+        let settings =
+            own_settings(settings(registry, service, spill::split(&upstream.service).0), upstream.config.clone());
         feeds.push(xds.feeds.get(FeedKey {
             service: upstream.service.clone(),
             client: ClientKind::Envoy,
             zone: client.zone.clone(),
             rights: rights(&access),
+            remote: remote.clone(),
             settings: serde_json::to_string(&settings).map_err(|error| Status::internal(error.to_string()))?,
         }));
     }
     let topics = [Topic::Services, Topic::Checks, Topic::Service(found.instance.service.folded()), Topic::CaRoots];
     let topics = topics.into_iter().chain(KINDS.map(Topic::Config)).chain(Topic::PERMISSIONS);
-    let (built, subscription) = read(xds, &access, &feeds, topics);
+    let (built, subscription) = read(xds, &access, &token, &feeds, topics);
     let mut wanted = Wanted::default();
-    let id = |name: &str| service_uri(registry.trust_domain(), &xds.identity.datacenter, name);
+    let id = |name: &str| service_uri(registry.trust_domain(), ANY_DATACENTER, name);
     for (upstream, built) in own.upstreams.iter().zip(&built) {
         let Some(built) = built else { continue };
-        add_upstream(&mut wanted, &upstream.socket, built, &own.tls.outgoing, &id);
+        add_upstream(
+            &mut wanted,
+            &upstream.service,
+            &upstream.socket,
+            built,
+            &own.tls.outgoing,
+            registry.trust_domain(),
+        );
     }
     add_inbound(&mut wanted, xds, registry, &found, &own, &id);
     for secret in secrets(&leaf.chain, leaf.key.reveal(), &roots(registry)) {
@@ -134,16 +145,19 @@ fn own_settings(common: UpstreamConfig, own: UpstreamConfig) -> UpstreamConfig {
     }
 }
 
-fn add_upstream(wanted: &mut Wanted, socket: &Socket, built: &Built, tls: &TlsLimits, id: &dyn Fn(&str) -> String) {
+fn add_upstream(wanted: &mut Wanted, name: &str, socket: &Socket, built: &Built, tls: &TlsLimits, trust_domain: &str) {
     for cluster in &built.clusters {
         // The name of a cluster ends with its target.
-        let target = cluster.name.strip_prefix(&format!("{}/", built.chain.service_name)).unwrap_or_default();
+        let target = cluster.name.strip_prefix(&format!("{name}/")).unwrap_or_default();
         let Some(target) = built.chain.targets.get(target) else { continue };
         let node = built.chain.nodes.get(&format!("resolver:{}", target.id));
         let failover = node.and_then(|node| node.resolver.as_ref()?.failover.as_ref());
         let others = failover.into_iter().flat_map(|failover| &failover.targets);
         let others = others.filter_map(|target| built.chain.targets.get(target));
-        let mut peers: Vec<String> = std::iter::once(target).chain(others).map(|target| id(&target.service)).collect();
+        let mut peers: Vec<String> = std::iter::once(target)
+            .chain(others)
+            .map(|target| service_uri(trust_domain, &target.datacenter, &target.service))
+            .collect();
         peers.sort_unstable();
         peers.dedup();
         let cluster = with_tls(cluster.clone(), tls, &peers, &target.sni, &built.chain.protocol);
@@ -157,12 +171,13 @@ fn add_upstream(wanted: &mut Wanted, socket: &Socket, built: &Built, tls: &TlsLi
     };
     let (backends, settings) = (std::collections::BTreeMap::new(), UpstreamConfig::default());
     let input = Input {
-        service: &built.chain.service_name,
+        service: name,
         chain: &built.chain,
         settings: &settings,
         client: ClientKind::Envoy,
         zone: "",
         backends: &backends,
+        shares: &std::collections::BTreeMap::new(),
     };
     wanted.add(Kind::Listener, Arc::new(upstream_listener(&input, address)));
 }

@@ -33,6 +33,7 @@ async fn try_relay(xds: &Xds, mut request: Request<Incoming>) -> Result<Response
     *request.uri_mut() = uri.map_err(|error| error.to_string())?;
     let agent = http::HeaderValue::from_str(xds.identity.node_name.as_str()).map_err(|error| error.to_string())?;
     request.headers_mut().insert(crate::client::AGENT_HEADER, agent);
+    request.headers_mut().insert(crate::client::TRANSLATE_HEADER, u16::from(xds.others.translates_addresses).into());
     let mut settings = http2::Builder::new(TokioExecutor::new());
     settings.timer(TokioTimer::new()).keep_alive_interval(PING).keep_alive_timeout(PING).keep_alive_while_idle(true);
     let handshake = settings.handshake(TokioIo::new(stream)).await;

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use callboard_cluster::acl::Access;
+use callboard_cluster::acl::{Access, Secret};
 use callboard_cluster::watch::Subscription;
 use callboard_proto::acl::{Level, Resource as AclResource};
-use callboard_proto::{ServiceName, ports};
+use callboard_proto::{ServiceName, ports, spill};
 use callboard_registry::Topic;
 use tonic::{Code, Status};
 
@@ -51,7 +51,8 @@ pub(crate) fn view(
         let refusal = match ServiceName::parse(service) {
             Err(error) => Some((Code::InvalidArgument, format!("invalid service name: {error}"))),
             Ok(_) => {
-                let permitted = access.permit(AclResource::Service, ports::split(service).0, Level::Read);
+                let permitted =
+                    access.permit(AclResource::Service, spill::split(ports::split(service).0).0, Level::Read);
                 permitted.err().map(|denial| (Code::PermissionDenied, denial.to_string()))
             }
         };
@@ -67,17 +68,20 @@ pub(crate) fn view(
     {
         return Err(Status::new(Code::from_i32(error.code), error.message.clone()));
     }
+    let token = xds.acl.token_of(client.token.as_ref());
+    let remote = xds.others.key(&token, client.translates_addresses);
     for service in services.keys() {
-        let settings = settings(&registry, &client.service, ports::split(service).0);
+        let settings = settings(&registry, &client.service, spill::split(ports::split(service).0).0);
         feeds.push(xds.feeds.get(FeedKey {
             service: (*service).to_owned(),
             client: client.kind,
             zone: client.zone.clone(),
             rights: rights(&access),
+            remote: remote.clone(),
             settings: serde_json::to_string(&settings).map_err(|error| Status::internal(error.to_string()))?,
         }));
     }
-    let (built, subscription) = read(xds, &access, &feeds, Topic::PERMISSIONS);
+    let (built, subscription) = read(xds, &access, &token, &feeds, Topic::PERMISSIONS);
     known.retain(|service| services.contains_key(service.as_str()));
     let is_foreign = names.has_foreign_endpoints(&xds.cluster.id());
     let mut wanted = Wanted::default();
@@ -107,10 +111,17 @@ pub(crate) fn view(
 pub(crate) fn read(
     xds: &Xds,
     access: &Access,
+    token: &Secret,
     feeds: &[Arc<Feed>],
     more: impl IntoIterator<Item = Topic>,
 ) -> (Vec<Option<Arc<Built>>>, Subscription) {
-    let source = Source { cluster: &xds.cluster, datacenter: &xds.identity.datacenter, access };
+    let source = Source {
+        cluster: &xds.cluster,
+        datacenter: &xds.identity.datacenter,
+        access,
+        token,
+        copies: &xds.others.copies,
+    };
     let read = || feeds.iter().map(|feed| feed.read(&source)).collect::<Vec<_>>();
     let topics_of =
         |built: &[Option<Arc<Built>>]| built.iter().flatten().flat_map(|built| built.topics()).collect::<Vec<_>>();

@@ -15,6 +15,7 @@ use crate::api::discovery_chain::{
     Chain, ChainRequest, FailoverNode, Node, NodeType, ResolverNode, RouteNode, SplitNode, Target,
 };
 use crate::duration::GoDuration;
+use crate::spill;
 
 /// The default connect timeout: 5 s.
 const CONNECT_TIMEOUT: GoDuration = GoDuration(5_000_000_000);
@@ -323,7 +324,7 @@ impl<'a> Compiler<'a> {
         id: &str,
     ) -> Result<Option<FailoverNode>, InvalidEntry> {
         let failover = resolver.failover.get(&meant.subset).filter(|_| !meant.subset.is_empty());
-        let Some(failover) = failover.or_else(|| resolver.failover.get("*")) else { return Ok(None) };
+        let policy = failover.or_else(|| resolver.failover.get("*")).and_then(|failover| failover.policy.clone());
         let or = |one: &str, other: &str| if one.is_empty() { other.to_owned() } else { one.to_owned() };
         let place = |service: &str, subset: &str, datacenter: &str| {
             let service = or(service, &meant.service);
@@ -331,19 +332,9 @@ impl<'a> Compiler<'a> {
             let subset = if service == meant.service { or(subset, &meant.subset) } else { subset.to_owned() };
             Meant { service, subset, datacenter: or(datacenter, &meant.datacenter) }
         };
-        let mut places = Vec::new();
-        for target in &failover.targets {
-            places.push(place(&target.service, &target.service_subset, &target.datacenter));
-        }
-        for datacenter in &failover.datacenters {
-            places.push(place(&failover.service, &failover.service_subset, datacenter));
-        }
-        if places.is_empty() {
-            places.push(place(&failover.service, &failover.service_subset, ""));
-        }
         let mut targets: Vec<String> = Vec::new();
-        for place in places {
-            let (turned, _) = self.followed(place)?;
+        for to in spill::failover(resolver, &meant.subset, self.asked.datacenter) {
+            let (turned, _) = self.followed(place(&to.service, &to.service_subset, &to.datacenter))?;
             let other = turned.id();
             // A target is not its own failover.
             if other != id && !targets.contains(&other) {
@@ -351,7 +342,6 @@ impl<'a> Compiler<'a> {
                 targets.push(other);
             }
         }
-        let policy = failover.policy.clone();
         Ok((!targets.is_empty()).then_some(FailoverNode { targets, policy }))
     }
 

@@ -24,6 +24,7 @@ mod load_shed;
 mod normalize_request;
 #[cfg(feature = "opentelemetry")]
 mod otel;
+mod own_datacenter;
 mod plan;
 mod preparation;
 #[cfg(feature = "tower")]

@@ -1,18 +1,20 @@
 //! Rules with a watch and a balancer for each of their targets.
 //!
 //! Built off the request path whenever rules change, and replaced as a whole. `route` decides what the rules say; this
-//! decides whether a target has a healthy endpoint, on which its failover depends. Built by `rules_watch`, used by
+//! measures the capacity of each target, on which its failover depends. Built by `rules_watch`, used by
 //! `plan`.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-use crate::balance::{Balancer, BalancerSettings, EndpointFilter, Policy};
-use crate::catalog::Snapshot;
+use callboard_proto::spill::{Capacity, Spill};
+use parking_lot::Mutex;
+
+use crate::balance::{Balancer, BalancerSettings, EndpointFilter, Policy, hash};
 use crate::endpoint::Endpoint;
 use crate::error::Error;
-use crate::route::{Algorithm, Chosen, Rules, Target};
+use crate::route::{Algorithm, Chosen, Rules, Subset, Target};
 use crate::watch::Watch;
 
 /// Watches a service by name.
@@ -30,13 +32,13 @@ pub struct ResolvedRules {
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct TargetView {
-    /// The service.
+    /// The service; in another datacenter `NAME.service.DATACENTER.consul`.
     pub service: Arc<str>,
     /// The name of the resolver's subset, if there is one.
     pub subset: Option<String>,
     /// Picks among the endpoints of the target.
     pub balancer: Balancer,
-    /// Whether calls go there now. False for an unused failover target, and for a target whose failover is in use.
+    /// Whether calls go there now. False for an unused failover target, and for a target whose failover gets all calls.
     pub is_active: bool,
 }
 
@@ -56,8 +58,13 @@ struct ResolvedTarget {
     balancer: Balancer,
     // Updates the balancer.
     watch: Watch,
-    // The generation of a snapshot without ejected endpoints, times two, plus whether it had a healthy endpoint.
-    healthy: AtomicU64,
+    // The application's filter and the subset: the endpoints that count, whatever their health.
+    only: Option<EndpointFilter>,
+    subset: Option<Subset>,
+    // The generation of a snapshot without ejected endpoints, and its capacity.
+    measured: Mutex<(u64, Capacity)>,
+    // While it does not get all its calls: its last share, and the time of that in milliseconds.
+    reduced: Mutex<Option<(f64, u64)>>,
 }
 
 impl std::fmt::Debug for ResolvedRules {
@@ -75,7 +82,14 @@ impl ResolvedRules {
         let targets = rules.targets().iter().enumerate().map(|(place, target)| {
             let watch = watch(&target.service)?;
             let balancer = watch.balancer(target_settings(target, rules.ring_size(place), settings));
-            Ok(ResolvedTarget { balancer, watch, healthy: AtomicU64::new(u64::MAX) })
+            Ok(ResolvedTarget {
+                balancer,
+                watch,
+                only: settings.only.clone(),
+                subset: target.subset.clone(),
+                measured: Mutex::default(),
+                reduced: Mutex::default(),
+            })
         });
         let targets = targets.collect::<Result<_, Error>>()?;
         Ok(Self { rules, targets, turn: AtomicU64::new(fastrand::u64(..)) })
@@ -85,6 +99,10 @@ impl ResolvedRules {
     pub(super) async fn ready(&self, timeout: Duration) {
         let all = async {
             for (target, rule) in self.targets.iter().zip(self.rules.targets()) {
+                // A datacenter that is away must not delay calls that do not need it.
+                if rule.datacenter().is_some() && self.rules.chosen_targets().all(|chosen| self.is_served(chosen)) {
+                    continue;
+                }
                 // The first calls must have time left for the failover of a target that the cache does not have.
                 let timeout = if rule.failover.is_empty() { timeout } else { timeout / 2 };
                 // An error means a timeout or a shutdown.
@@ -99,28 +117,108 @@ impl ResolvedRules {
         self.turn.fetch_add(1, Relaxed)
     }
 
-    /// Returns the target of a call: the chosen one, or the first healthy one of its failover while the chosen one has
-    /// no healthy endpoint.
+    /// Continues the slow return of calls that earlier rules have begun.
+    pub(super) fn resume(&self, earlier: &Self) {
+        for (target, rule) in self.targets.iter().zip(self.rules.targets()) {
+            let subset = rule.subset.as_ref().map(Subset::name);
+            let is_same = |old: &Target| old.service == rule.service && old.subset.as_ref().map(Subset::name) == subset;
+            if let Some(old) = earlier.rules.targets().iter().position(is_same) {
+                *target.reduced.lock() = *earlier.targets[old].reduced.lock();
+            }
+        }
+    }
+
+    /// Returns the target of a call: the chosen one, or one of its failover.
     pub(crate) fn healthy_target(&self, chosen: &Chosen<'_>) -> (&Target, &Balancer) {
-        let target = self.serving_target(chosen.target);
+        let target = match self.keeps_all(chosen.target) {
+            true => chosen.target,
+            false => Self::pick(&self.shares(chosen.target, &[]), chosen.hash.unwrap_or_else(|| fastrand::u64(..))),
+        };
         (&self.rules.targets()[target], self.balancer(target))
     }
 
-    /// Returns the position of the target that gets the calls of a target: itself, or one of its failover.
+    /// Returns the target among [`Self::shares`] that gets the calls with a hash.
+    #[must_use]
+    pub fn pick(shares: &[(usize, f64)], hash: u64) -> usize {
+        // Mixed, so that the choice is independent of those of the split and the endpoint.
+        let mut point = hash::mix(!hash) as f64 / u64::MAX as f64;
+        let found = shares.iter().find(|(_, share)| {
+            point -= share;
+            point < 0.0
+        });
+        found.or(shares.last()).map_or(0, |(target, _)| *target)
+    }
+
+    /// Returns the position of the first target that gets calls of a target: itself, or one of its failover.
     #[must_use]
     pub fn serving_target(&self, target: usize) -> usize {
-        let targets = self.rules.targets();
-        let is_healthy = |target: usize| self.targets[target].is_healthy();
-        let failover = &targets[target].failover;
-        match failover.is_empty() || is_healthy(target) {
-            true => target,
-            false => failover.iter().copied().find(|target| is_healthy(*target)).unwrap_or(target),
+        self.shares(target, &[]).first().map_or(target, |(serving, _)| *serving)
+    }
+
+    /// Returns the positions of the targets that get calls of a target, with their shares. `cut_off` names services
+    /// whose link is down, for watches that cannot know it.
+    #[must_use]
+    pub fn shares(&self, target: usize, cut_off: &[String]) -> Vec<(usize, f64)> {
+        let (spill, own) = (&self.rules.spills[target], &self.targets[target]);
+        let capacities = self.with_failover(target).map(|other| {
+            let mut capacity = self.capacity(other, spill);
+            capacity.is_cut_off |= cut_off.iter().any(|name| **name == *self.rules.targets()[other].service);
+            capacity
+        });
+        let capacities: Vec<Capacity> = capacities.collect();
+        let snapshot = own.balancer.snapshot();
+        let mut reduced = own.reduced.lock();
+        let now = snapshot.ejections().clock().exact();
+        let ceiling =
+            reduced.map_or(1.0, |(share, at)| spill.ceiling(share, Duration::from_millis(now.saturating_sub(at))));
+        let shares = spill.shares(&capacities, ceiling);
+        // A target that is not known yet has not failed.
+        *reduced = (shares[0] < 1.0 && snapshot.generation() > 0).then_some((shares[0], now));
+        self.with_failover(target).zip(shares).filter(|(_, share)| *share > 0.0).collect()
+    }
+
+    fn with_failover(&self, target: usize) -> impl Iterator<Item = usize> {
+        std::iter::once(target).chain(self.rules.targets()[target].failover.iter().copied())
+    }
+
+    fn capacity(&self, target: usize, spill: &Spill) -> Capacity {
+        let mut capacity = self.targets[target].capacity(spill);
+        capacity.is_cut_off =
+            self.rules.targets()[target].datacenter().is_some() && self.targets[target].watch.is_cut_off();
+        capacity
+    }
+
+    fn has_room_for_all(&self, target: usize, spill: &Spill) -> bool {
+        let capacity = self.capacity(target, spill);
+        !capacity.is_cut_off && spill.room(&capacity) >= 1.0
+    }
+
+    /// Returns whether a target or one of its failover has a usable endpoint.
+    fn is_served(&self, target: usize) -> bool {
+        self.with_failover(target).any(|other| self.has_room_for_all(other, &Spill::default()))
+    }
+
+    /// Recognizes the usual case without allocating.
+    fn keeps_all(&self, target: usize) -> bool {
+        self.rules.targets()[target].failover.is_empty()
+            || (self.has_room_for_all(target, &self.rules.spills[target])
+                && self.targets[target].reduced.lock().is_none())
+    }
+
+    /// Visits the positions of the targets that get calls.
+    pub(super) fn visit_active(&self, mut visit: impl FnMut(usize)) {
+        for target in self.rules.chosen_targets() {
+            match self.keeps_all(target) {
+                true => visit(target),
+                false => self.shares(target, &[]).into_iter().for_each(|(serving, _)| visit(serving)),
+            }
         }
     }
 
     /// Describes all targets.
     pub(super) fn views(&self) -> Vec<TargetView> {
-        let active: Vec<usize> = self.rules.chosen_targets().map(|target| self.serving_target(target)).collect();
+        let mut active = Vec::new();
+        self.visit_active(|target| active.push(target));
         let views = self.rules.targets().iter().enumerate().map(|(position, target)| TargetView {
             service: Arc::clone(&target.service),
             subset: target.subset.as_ref().map(|subset| subset.name().to_owned()),
@@ -144,25 +242,33 @@ impl ResolvedRules {
 }
 
 impl ResolvedTarget {
-    fn is_healthy(&self) -> bool {
+    fn capacity(&self, spill: &Spill) -> Capacity {
         let snapshot = self.balancer.snapshot();
-        if snapshot.ejections().any() {
-            return has_healthy_endpoint(&snapshot, &self.balancer);
+        let has_ejected = snapshot.ejections().any();
+        let (generation, known) = *self.measured.lock();
+        if !has_ejected && generation == snapshot.generation() {
+            return known;
         }
-        let known = self.healthy.load(Relaxed);
-        if known >> 1 == snapshot.generation() {
-            return known & 1 == 1;
+        let (mut capacity, now) = (Capacity::default(), snapshot.ejections().clock().coarse());
+        for member in snapshot.members().iter().filter(|member| self.counts(member.endpoint())) {
+            let endpoint = member.endpoint();
+            let is_usable = !member.stats().is_ejected(now) && is_selected(&self.balancer, endpoint);
+            capacity.add(if is_usable { endpoint.weight_effective() } else { 0 }, endpoint.weight());
+            // This runs for each call while endpoints are ejected, and without a threshold one usable endpoint decides.
+            if has_ejected && !spill.has_threshold() && spill.room(&capacity) > 0.0 {
+                break;
+            }
         }
-        let healthy = has_healthy_endpoint(&snapshot, &self.balancer);
-        self.healthy.store(snapshot.generation() << 1 | u64::from(healthy), Relaxed);
-        healthy
+        if !has_ejected {
+            *self.measured.lock() = (snapshot.generation(), capacity);
+        }
+        capacity
     }
-}
 
-/// Returns whether a target has an endpoint that may be called and is not ejected.
-fn has_healthy_endpoint(snapshot: &Snapshot, balancer: &Balancer) -> bool {
-    let now = snapshot.ejections().clock().coarse();
-    snapshot.eligible().any(|(_, member)| !member.stats().is_ejected(now) && is_selected(balancer, member.endpoint()))
+    fn counts(&self, endpoint: &Endpoint) -> bool {
+        self.only.as_ref().is_none_or(|filter| filter.meets(endpoint))
+            && self.subset.as_ref().is_none_or(|subset| subset.matches(endpoint))
+    }
 }
 
 fn target_settings(target: &Target, ring_size: (u32, u32), settings: &BalancerSettings) -> BalancerSettings {

@@ -11,12 +11,13 @@ use std::time::Duration;
 use arc_swap::ArcSwapOption;
 use callboard_proto::api::config::ConfigShown;
 use callboard_proto::config_entry::{ConfigEntry, EntryKind};
-use callboard_proto::{Index, ports};
+use callboard_proto::{Index, ports, spill};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
+use super::own_datacenter;
 use super::resolved_rules::ResolvedRules;
 use crate::balance::BalancerSettings;
 use crate::error::{Cause, Error, chain};
@@ -107,7 +108,9 @@ type WatchListing = dyn Fn(&str, Listing) -> Result<Watch, Error> + Send + Sync;
 pub(crate) struct RulesWatch {
     registry: RegistryHandle,
     watch: Arc<WatchListing>,
-    datacenter: String,
+    /// Empty while it is unknown.
+    datacenter: watch::Sender<String>,
+    datacenter_needed: Notify,
     patience: Duration,
     known: Mutex<Known>,
     changed: Notify,
@@ -145,7 +148,8 @@ impl RulesWatch {
         Arc::new(Self {
             registry,
             watch,
-            datacenter,
+            datacenter: watch::Sender::new(datacenter),
+            datacenter_needed: Notify::new(),
             patience,
             known: Mutex::default(),
             changed: Notify::new(),
@@ -189,7 +193,8 @@ impl RulesWatch {
 
     /// Runs until the token is cancelled. The entries are kept in `cache_dir`, for a start without the registry.
     pub(crate) async fn run(self: Arc<Self>, cache_dir: Option<PathBuf>, end: CancellationToken) {
-        let store = cache_dir.map(|folder| Store::new(&folder, &self.datacenter, "config/rules"));
+        let [store, datacenter_store] = ["config/rules", "config/datacenter"]
+            .map(|name| cache_dir.as_ref().map(|folder| Store::new(folder, &self.datacenter.borrow(), name)));
         let all = async {
             let cached = load(store.clone()).await;
             let is_cached = cached.is_some();
@@ -203,9 +208,30 @@ impl RulesWatch {
             let failed = if is_cached { Progress::Known } else { Progress::Failed };
             let [a, b, c, d] = [0, 1, 2, 3].map(|kind_index| self.follow_kind(kind_index, failed));
             let writer = store.map(|store| store.start(self.registry.tasks()));
-            tokio::join!(a, b, c, d, use_cache, self.follow_changes(writer));
+            tokio::join!(a, b, c, d, use_cache, self.find_datacenter(datacenter_store), self.follow_changes(writer));
         };
         end.run_until_cancelled(Box::pin(all)).await;
+    }
+
+    async fn find_datacenter(&self, store: Option<Store>) {
+        self.datacenter_needed.notified().await;
+        let found = |name| {
+            self.datacenter.send_replace(name);
+            self.changed.notify_one();
+        };
+        own_datacenter::find(&self.registry, store, found).await;
+    }
+
+    /// Waits briefly for the client's datacenter, if it is unknown and a rule depends on it.
+    async fn settle_datacenter(&self) {
+        let depends = |entry: &ConfigEntry| matches!(entry, ConfigEntry::Resolver(it) if spill::names_datacenter(it));
+        let is_unknown = self.datacenter.borrow().is_empty();
+        if is_unknown && self.known.lock().entries.iter().flatten().any(depends) {
+            self.datacenter_needed.notify_one();
+            // After a timeout, the rules are compiled again when the name arrives.
+            let _ =
+                tokio::time::timeout(CACHE_AFTER, self.datacenter.subscribe().wait_for(|name| !name.is_empty())).await;
+        }
     }
 
     /// `failed`: the progress while the registry is away.
@@ -269,6 +295,7 @@ impl RulesWatch {
                 let entries: Entries = known.entries.iter().flatten().cloned().collect();
                 (entries, known.services.iter().filter_map(Weak::upgrade).collect::<Vec<_>>())
             };
+            self.settle_datacenter().await;
             for rules in services {
                 self.compile(&entries, &rules).await;
             }
@@ -286,7 +313,8 @@ impl RulesWatch {
             Some(port) => watch(&ports::at_port(target, port), listing),
             None => watch(target, listing),
         };
-        match compile(entries, service, &self.datacenter) {
+        let datacenter = self.datacenter.borrow().clone();
+        match compile(entries, service, &datacenter) {
             Ok(None) => {
                 resolved.store(None);
                 state.send_replace(RulesState::None);
@@ -297,6 +325,9 @@ impl RulesWatch {
                     Ok(new) => {
                         // Otherwise calls to a service that was not watched before would find no endpoint.
                         new.ready(SNAPSHOTS_MAX).await;
+                        if let Some(earlier) = resolved.load_full() {
+                            new.resume(&earlier);
+                        }
                         resolved.store(Some(Arc::new(new)));
                         state.send_replace(RulesState::Followed(skipped));
                     }

@@ -124,13 +124,13 @@ impl<B: RequestBody> HttpService<B> {
         self.shared.destination.targets()
     }
 
-    /// Visits the balancers of the active [`Self::targets`] without allocating.
+    /// Visits the balancers of the active [`Self::targets`]. Allocates only during a failover.
     #[doc(hidden)]
     pub fn visit_active(&self, mut visit: impl FnMut(&Balancer)) {
         let Some(resolved) = self.shared.destination.rules.as_ref().and_then(|rules| rules.resolved()) else {
             return visit(self.balancer());
         };
-        resolved.rules().chosen_targets().for_each(|target| visit(resolved.balancer(resolved.serving_target(target))));
+        resolved.visit_active(|target| visit(resolved.balancer(target)));
     }
 
     /// Returns a connector for other protocols with the same rules, settings, retry budget and counters.

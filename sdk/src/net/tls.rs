@@ -182,6 +182,7 @@ impl Tls {
         config: impl Fn(&str) -> io::Result<ClientConfig> + Send + Sync + 'static,
     ) -> Self {
         let (service, _port) = callboard_proto::ports::split(service);
+        let (service, _datacenter) = callboard_proto::spill::split(service);
         Self { source: Source::Mesh(service.into(), Arc::new(config)), server_name: None }
     }
 
@@ -192,6 +193,7 @@ impl Tls {
     /// Returns the TLS configuration for another service, to which rules lead calls.
     pub(super) fn for_service(&self, service: &str) -> Self {
         let Source::Mesh(_, config) = &self.source else { return self.clone() };
+        let (service, _datacenter) = callboard_proto::spill::split(service);
         Self { source: Source::Mesh(service.into(), Arc::clone(config)), server_name: None }
     }
 

@@ -1,14 +1,15 @@
 //! Compiles the config entries of a service: routes lead to splits, splits to resolvers, and resolvers to targets.
 //!
 //! Chains of redirects and splits are followed up to a limit, and cycles are refused. Entries that cannot be followed
-//! are an error of the service that uses them; other services are not affected. Targets in other datacenters are
+//! are an error of the service that uses them; other services are not affected. Targets in peers are
 //! skipped where there is an alternative, and refused otherwise.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use callboard_proto::config_entry::{Failover, RingHashConfig, RouteDestination, ServiceResolver};
+use callboard_proto::config_entry::{FailoverTarget, RingHashConfig, RouteDestination, ServiceResolver};
 use callboard_proto::duration::GoDuration;
+use callboard_proto::spill::{self, Spill};
 
 use super::change::{HeaderChanges, Rewrite};
 use super::entries::Entries;
@@ -26,7 +27,7 @@ const TARGETS_MAX: usize = 256;
 const ROUTES_MAX: usize = 1024;
 
 /// Compiles the rules of a service; none when no entry affects its clients. `datacenter` is the client's own, empty
-/// when it is not configured.
+/// when it is not known.
 ///
 /// ```
 /// use callboard::route::{CallView, Entries, compile};
@@ -67,8 +68,14 @@ pub fn compile(entries: &Entries, service: &str, datacenter: &str) -> Result<Opt
         None => Hashes::default(),
     };
     let Compiler { targets, skipped, .. } = compiler;
-    let ring_sizes = targets.iter().map(|target| ring_size(entries.resolver(&target.service))).collect();
-    Ok(Some(Rules { service: service.into(), routes, targets, ring_sizes, hashes, skipped }))
+    let resolver = |target: &Target| entries.resolver(spill::split(&target.service).0);
+    let ring_sizes = targets.iter().map(|target| ring_size(resolver(target))).collect();
+    let spills = targets.iter().map(|target| {
+        let leaves = target.failover.iter().any(|other| targets[*other].datacenter() != target.datacenter());
+        resolver(target).map(|resolver| Spill::of(resolver, leaves)).unwrap_or_default()
+    });
+    let spills = spills.collect();
+    Ok(Some(Rules { service: service.into(), routes, targets, ring_sizes, spills, hashes, skipped }))
 }
 
 /// Returns the bounds of the ring that a resolver configures, with Envoy's defaults.
@@ -180,46 +187,68 @@ impl Compiler<'_> {
     }
 
     /// Returns the position of a target, which the first call resolves. `seen` contains the services on the way to it.
-    fn target(&mut self, service: &str, subset: &str, seen: &mut Vec<(String, String)>) -> Result<usize, RuleError> {
+    fn target(&mut self, name: &str, subset: &str, seen: &mut Vec<(String, String)>) -> Result<usize, RuleError> {
+        let (service, datacenter) = self.split(name);
         let entries = self.entries;
         let resolver = entries.resolver(service);
-        let key = (service.to_ascii_lowercase(), subset.to_owned());
+        let key = (name.to_ascii_lowercase(), subset.to_owned());
         if seen.len() >= DEPTH_MAX || seen.contains(&key) {
             return Err(RuleError::Loop { what: "redirects", service: service.to_owned() });
         }
         if let Some(redirect) = resolver.and_then(|entry| entry.redirect.as_ref()) {
-            let datacenter = if redirect.datacenter == self.datacenter { "" } else { &redirect.datacenter };
-            for place in [datacenter, &redirect.peer, &redirect.sameness_group] {
+            for place in [&redirect.peer, &redirect.sameness_group] {
                 if !place.is_empty() {
-                    return Err(RuleError::Elsewhere { service: service.to_owned(), place: place.to_owned() });
+                    return Err(RuleError::Elsewhere { service: service.to_owned(), place: place.clone() });
                 }
             }
-            seen.push(key);
-            return self.target(filled(&redirect.service, service), &redirect.service_subset, seen);
+            let to = filled(&redirect.service, service);
+            let to_subset =
+                filled(&redirect.service_subset, if to.eq_ignore_ascii_case(service) { subset } else { "" });
+            let to = self.name(to, filled(&redirect.datacenter, &datacenter));
+            // A redirect to a datacenter or subset of the same service ends there.
+            if !to.eq_ignore_ascii_case(name) || to_subset != subset {
+                seen.push(key);
+                return self.target(&to, to_subset, seen);
+            }
         }
         let subset = match resolver {
             Some(entry) if subset.is_empty() => &entry.default_subset,
             _ => subset,
         };
-        let key = (service.to_ascii_lowercase(), subset.to_owned());
+        let key = (name.to_ascii_lowercase(), subset.to_owned());
         if let Some(place) = self.places.get(&key) {
             return Ok(*place);
         }
         if self.targets.len() >= TARGETS_MAX {
             return Err(RuleError::Bound { service: service.to_owned(), what: "targets", max: TARGETS_MAX });
         }
-        let target = self.resolve(service, subset, resolver)?;
+        let target = self.resolve(name, subset, resolver)?;
         let place = self.targets.len();
         self.places.insert(key, place);
         self.targets.push(target);
-        if let Some(entry) = resolver.and_then(|entry| entry.failover.get(subset).or_else(|| entry.failover.get("*"))) {
-            let failover = self.failover(service, entry, place)?;
+        if let Some(resolver) = resolver {
+            let failover = self.failover(name, subset, &spill::failover(resolver, subset, self.datacenter), place)?;
             self.targets[place].failover = failover;
         }
         Ok(place)
     }
 
-    fn resolve(&self, service: &str, subset: &str, resolver: Option<&ServiceResolver>) -> Result<Target, RuleError> {
+    /// Returns the name under which a service of a datacenter is watched.
+    fn name(&self, service: &str, datacenter: &str) -> String {
+        match datacenter.eq_ignore_ascii_case(self.datacenter) {
+            true => service.to_owned(),
+            false => spill::in_datacenter(service, datacenter),
+        }
+    }
+
+    /// Returns the service and the datacenter of such a name.
+    fn split<'n>(&self, name: &'n str) -> (&'n str, String) {
+        let (service, datacenter) = spill::split(name);
+        (service, datacenter.unwrap_or(self.datacenter).to_owned())
+    }
+
+    fn resolve(&self, name: &str, subset: &str, resolver: Option<&ServiceResolver>) -> Result<Target, RuleError> {
+        let (service, datacenter) = self.split(name);
         let definition = resolver.and_then(|entry| entry.subsets.get(subset));
         let part = match definition {
             _ if subset.is_empty() => None,
@@ -227,7 +256,7 @@ impl Compiler<'_> {
             None => return Err(RuleError::NoSubset { service: service.to_owned(), subset: subset.to_owned() }),
         };
         let balancer = resolver.and_then(|entry| entry.load_balancer.as_ref());
-        let algorithm = match balancer.map_or("", |entry| &entry.policy) {
+        let algorithm = match resolver.map_or("", |entry| spill::policy(entry, &datacenter)) {
             "" => None,
             "random" => Some(Algorithm::Random),
             "round_robin" => Some(Algorithm::RoundRobin),
@@ -239,7 +268,7 @@ impl Compiler<'_> {
         let time = |of: fn(&ServiceResolver) -> GoDuration| resolver.and_then(|entry| of(entry).positive());
         let connections = self.entries.defaults(service).map_or(0, |entry| entry.max_inbound_connections);
         Ok(Target {
-            service: Arc::from(service),
+            service: Arc::from(name),
             subset: part,
             algorithm,
             hashes: balancer.map_or_else(|| Ok(Hashes::default()), |entry| Hashes::new(&entry.hash_policies))?,
@@ -251,26 +280,25 @@ impl Compiler<'_> {
     }
 
     /// Resolves the failover targets. The failover of these targets themselves is ignored.
-    fn failover(&mut self, service: &str, entry: &Failover, own: usize) -> Result<Vec<usize>, RuleError> {
-        let mut wanted: Vec<(&str, &str)> = Vec::new();
-        if !entry.service.is_empty() || !entry.service_subset.is_empty() {
-            wanted.push((filled(&entry.service, service), &entry.service_subset));
-        }
-        for target in &entry.targets {
-            let place = [&target.datacenter, &target.peer].into_iter().find(|place| !place.is_empty());
-            match place {
-                Some(place) if **place != *self.datacenter => {
-                    self.skipped.push(format!("failover of {service} to {place}"));
-                }
-                _ => wanted.push((filled(&target.service, service), &target.service_subset)),
-            }
-        }
-        for place in entry.datacenters.iter().filter(|place| **place != *self.datacenter) {
-            self.skipped.push(format!("failover of {service} to {place}"));
-        }
+    fn failover(
+        &mut self,
+        name: &str,
+        subset: &str,
+        wanted: &[FailoverTarget],
+        own: usize,
+    ) -> Result<Vec<usize>, RuleError> {
+        let (service, datacenter) = self.split(name);
         let mut places = Vec::new();
-        for (service, subset) in wanted {
-            let place = self.target(service, subset, &mut Vec::new())?;
+        for target in wanted {
+            if !target.peer.is_empty() {
+                self.skipped.push(format!("failover of {service} to {}", target.peer));
+                continue;
+            }
+            let to = filled(&target.service, service);
+            let keeps_subset = to.eq_ignore_ascii_case(service) && !target.datacenter.is_empty();
+            let to_subset = filled(&target.service_subset, if keeps_subset { subset } else { "" });
+            let to = self.name(to, filled(&target.datacenter, &datacenter));
+            let place = self.target(&to, to_subset, &mut Vec::new())?;
             if place != own && !places.contains(&place) {
                 places.push(place);
             }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use callboard_proto::spill::{self, Spill};
 use http::HeaderMap;
 
 use super::call_view::CallView;
@@ -31,7 +32,7 @@ pub enum Algorithm {
 /// Where calls finally go: endpoints of one service.
 #[derive(Debug)]
 pub struct Target {
-    /// The service.
+    /// The service; in another datacenter `NAME.service.DATACENTER.consul`.
     pub service: Arc<str>,
     /// A subset of its endpoints; none for all.
     pub subset: Option<Subset>,
@@ -45,8 +46,16 @@ pub struct Target {
     pub request_timeout: Option<Duration>,
     /// Maximum number of connections to one endpoint.
     pub connections_max: Option<u32>,
-    /// Other targets in order of preference, used while this one has no healthy endpoint.
+    /// Other targets in order of preference, which get the calls that this one cannot take.
     pub failover: Vec<usize>,
+}
+
+impl Target {
+    /// Returns its datacenter, if that is not the client's.
+    #[must_use]
+    pub fn datacenter(&self) -> Option<&str> {
+        spill::split(&self.service).1
+    }
 }
 
 /// The actions that a route applies to its calls.
@@ -93,6 +102,8 @@ pub struct Rules {
     pub(super) targets: Vec<Target>,
     // By target: the minimum and maximum number of points on its ring.
     pub(super) ring_sizes: Vec<(u32, u32)>,
+    // By target: when calls go to its failover.
+    pub(crate) spills: Vec<Spill>,
     // The hash sources of the service itself, which keep a client on its side of a split.
     pub(super) hashes: Hashes,
     pub(super) skipped: Vec<String>,
@@ -138,7 +149,7 @@ impl Rules {
         &self.targets
     }
 
-    /// Describes the parts of the entries that are not followed: targets in other datacenters.
+    /// Describes the parts of the entries that are not followed: targets in peers.
     #[must_use]
     pub fn skipped(&self) -> &[String] {
         &self.skipped

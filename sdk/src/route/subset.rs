@@ -62,8 +62,12 @@ impl Subset {
     /// Returns whether an endpoint is in the subset.
     #[must_use]
     pub fn holds(&self, endpoint: &Endpoint) -> bool {
-        let Inner { service, only_passing, filter, .. } = &*self.0;
-        (!only_passing || endpoint.health() == Health::Passing) && filter.matches_like(&Row::of(endpoint, service))
+        (!self.0.only_passing || endpoint.health() == Health::Passing) && self.matches(endpoint)
+    }
+
+    /// Returns whether an endpoint matches the filter, whatever its health.
+    pub(crate) fn matches(&self, endpoint: &Endpoint) -> bool {
+        self.0.filter.matches_like(&Row::of(endpoint, &self.0.service))
     }
 }
 

@@ -186,7 +186,7 @@ fn failover_is_a_list_of_other_targets() {
             "web",
             json!({"DefaultSubset": "v1", "Subsets": {"v1": {}, "v2": {}}, "Failover": {
             "v1": {"ServiceSubset": "v2"},
-            "*": {"Targets": [{"Service": "spare"}, {"Service": "far", "Datacenter": "dc9"}, {"ServiceSubset": "v1"}]}}}),
+            "*": {"Targets": [{"Service": "spare"}, {"Service": "far", "Peer": "p9"}, {"ServiceSubset": "v1"}]}}}),
         ),
         entry(
             "service-router",
@@ -201,7 +201,7 @@ fn failover_is_a_list_of_other_targets() {
         target.failover.iter().map(|to| place(&rules, *to)).collect()
     };
     assert_eq!((places("v1"), places("v2")), (vec!["web/v2".to_owned()], vec!["spare".into(), "web/v1".into()]));
-    assert_eq!(rules.skipped(), ["failover of web to dc9"]);
+    assert_eq!(rules.skipped(), ["failover of web to p9"]);
 }
 
 #[test]
@@ -226,7 +226,7 @@ fn invalid_entries_are_refused_with_a_reason() {
         vec![resolver("web", json!({"DefaultSubset": "a", "Subsets": {"a": {"Filter": "Checks.Status == x"}}}))],
         "filter",
     );
-    refused_with(vec![resolver("web", json!({"Redirect": {"Service": "b", "Datacenter": "dc2"}}))], "dc2");
+    refused_with(vec![resolver("web", json!({"Redirect": {"Service": "b", "Peer": "p2"}}))], "p2");
     let own = entries([resolver("web", json!({"Redirect": {"Service": "b", "Datacenter": "dc1"}}))]);
     assert!(compile(&own, "web", "dc1").is_ok(), "a redirect within the client's datacenter is followed");
     refused_with(vec![resolver("web", json!({"LoadBalancer": {"Policy": "best"}}))], "\"best\"");

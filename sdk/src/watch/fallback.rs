@@ -166,7 +166,12 @@ impl FallbackSource {
         let domain = dns.domain.trim_matches('.');
         let name = match super::prepared_query::query_of(&self.service) {
             Some(query) => format!("{query}.query.{}.", domain.strip_prefix("service.").unwrap_or(domain)),
-            None => format!("{}.{domain}.", self.service),
+            None => match callboard_proto::spill::split(self.service.as_str()) {
+                (service, Some(datacenter)) => {
+                    format!("{service}.service.{datacenter}.{}.", domain.strip_prefix("service.").unwrap_or(domain))
+                }
+                (service, None) => format!("{service}.{domain}."),
+            },
         };
         match dns.resolver.endpoints(&name).await {
             Ok(endpoints) => {

@@ -71,6 +71,11 @@ impl Watch {
         Self { receiver: handle.shared.snapshot.subscribe(), handle }
     }
 
+    /// Returns whether the service is in a datacenter whose link is down.
+    pub(crate) fn is_cut_off(&self) -> bool {
+        self.handle.shared.is_cut_off()
+    }
+
     /// Returns the latest snapshot. It is empty with index 0 before anything is known.
     #[must_use]
     pub fn snapshot(&self) -> Arc<Snapshot> {

@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use callboard_proto::api::meta::ReadMeta;
 use callboard_proto::api::query::{ReadOptions, SLOTS_PARAM, escape};
-use callboard_proto::{Index, ServiceName};
+use callboard_proto::{Index, ServiceName, spill};
 use tokio::time::Instant;
 use tracing::{debug, warn};
 
@@ -36,6 +36,8 @@ use crate::registry::{ApiResponse, Followed, RegistryHandle, read_meta, response
 const PICKERS_WAIT: Duration = Duration::from_millis(100);
 /// How long the first query may be pending before the fallback source is used.
 const FALLBACK_AFTER: Duration = Duration::from_millis(25);
+/// The longest wait of a query for a remote service. A link that fails between two queries does not end the second.
+const REMOTE_WAIT: Duration = Duration::from_secs(10);
 
 pub(crate) struct ServiceLoop {
     service: ServiceName,
@@ -103,7 +105,8 @@ impl ServiceLoop {
                 self.changes = None;
             }
             let response = match self.shared.origin() {
-                Origin::Registry if follows => self.next_change(&query).await,
+                // Copies of remote services have no change streams.
+                Origin::Registry if follows && self.datacenter().is_none() => self.next_change(&query).await,
                 Origin::Registry => self.send(&query).await,
                 _ => Box::pin(self.send_with_fallback(self.send(&query), &mut fallback)).await,
             };
@@ -202,7 +205,10 @@ impl ServiceLoop {
             }
         };
         publish(&self.shared, self.registry.tasks(), &old, new, Origin::Registry).await;
-        self.shared.confirm(Instant::now());
+        match self.datacenter() {
+            Some(_) if !rows.meta.known_leader => self.shared.cut_off(rows.meta.last_contact, Instant::now()),
+            _ => self.shared.confirm(Instant::now()),
+        }
     }
 
     /// Connects to a few of the missing endpoints, and decides whether the update is applied.
@@ -267,7 +273,7 @@ impl ServiceLoop {
             let lost = change.gone.len() + change.put.iter().filter(has_moved).count();
             if !change.is_whole && self.removal_guard.may_miss(&old, lost, change.meta.index.0) {
                 // A suspicious change is decided on a complete response, which the leader must confirm.
-                let options = ReadOptions { index: None, wait: None, ..read_options(query) };
+                let options = ReadOptions { index: None, wait: None, ..self.options(query) };
                 return self.rows(self.registry.api().read_raw(&self.path(), &options).await?);
             }
             if change.meta.known_leader || !self.registry.api().transport.leave(&changes.lines) {
@@ -277,7 +283,7 @@ impl ServiceLoop {
             return Ok(Rows { meta: change.meta, endpoints: change.put, gone, body: change.body });
         }
         // Open a stream: at the start, and after the server has ended one or lost its leader.
-        match self.registry.api().follow(&self.path(), &read_options(query)).await? {
+        match self.registry.api().follow(&self.path(), &self.options(query)).await? {
             Followed::Whole(response) => self.rows(response),
             Followed::Lines(lines) => {
                 let meta = read_meta(&doing, |name| lines.header(name))?;
@@ -291,11 +297,25 @@ impl ServiceLoop {
     }
 
     async fn send(&self, query: &BlockingQuery) -> Result<Rows, Error> {
-        self.rows(self.registry.api().read_raw(&self.path(), &read_options(query)).await?)
+        self.rows(self.registry.api().read_raw(&self.path(), &self.options(query)).await?)
+    }
+
+    /// Returns the datacenter that the name of the service contains.
+    fn datacenter(&self) -> Option<&str> {
+        spill::split(self.service.as_str()).1
+    }
+
+    fn options(&self, query: &BlockingQuery) -> ReadOptions {
+        let mut options = read_options(query);
+        if let Some(datacenter) = self.datacenter() {
+            options.datacenter = Some(datacenter.into());
+            options.wait = options.wait.map(|wait| wait.min(REMOTE_WAIT));
+        }
+        options
     }
 
     fn path(&self) -> String {
-        let service = escape(self.service.as_str());
+        let service = escape(spill::split(self.service.as_str()).0);
         match self.is_connect {
             true => format!("/v1/health/connect/{service}"),
             false => format!("/v1/health/service/{service}?{SLOTS_PARAM}"),

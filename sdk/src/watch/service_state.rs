@@ -64,6 +64,7 @@ struct Freshness {
     age_before: Duration,
     error: Option<Arc<Error>>,
     withheld: Option<(Instant, usize)>,
+    is_cut_off: bool,
 }
 
 impl Freshness {
@@ -168,6 +169,21 @@ impl ServiceState {
             balancer.confirm();
         }
         *self.freshness.lock() = Freshness { origin: Origin::Registry, confirmed: Some(now), ..Freshness::default() };
+    }
+
+    /// Records that the snapshot is a copy from a datacenter that the registry last heard of some time ago.
+    pub(crate) fn cut_off(&self, age_before: Duration, now: Instant) {
+        *self.freshness.lock() = Freshness {
+            origin: Origin::Registry,
+            confirmed: Some(now),
+            age_before,
+            is_cut_off: true,
+            ..Freshness::default()
+        };
+    }
+
+    pub(crate) fn is_cut_off(&self) -> bool {
+        self.freshness.lock().is_cut_off
     }
 
     /// Records that the endpoints of the next snapshot were saved at a time in the past.

@@ -48,7 +48,7 @@ impl Targets {
             .iter()
             .flat_map(|(view, snapshot)| snapshot.members().iter().map(move |member| (view, &**snapshot, member)));
         listed.filter(move |&(view, _, member)| {
-            view.contains(member.endpoint()) && seen.insert(member.endpoint().identity())
+            view.contains(member.endpoint()) && seen.insert((&view.service, member.endpoint().identity()))
         })
     }
 

@@ -7,10 +7,10 @@ use callboard::route::{CallView, Rules, compile};
 use callboard_cluster::acl::Access;
 use callboard_node::catalog::explain::{Caller, Explanation, Facts, RULE_KINDS, explain, routes};
 use callboard_node::catalog::service_entry;
-use callboard_proto::ServiceName;
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::health::ServiceEntry;
 use callboard_proto::config_entry::ConfigEntry;
+use callboard_proto::{ServiceName, spill};
 use callboard_registry::Registry;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Uri};
 
@@ -53,7 +53,7 @@ async fn resolve(call: &Call<'_>) -> Result<Response, Failure> {
     let view = call.api.cluster.query_within(options.consistency, options.max_stale).await?;
     let access = call.access_in(&view.registry)?;
     access.permit(Resource::Service, service.as_str(), Level::Read)?;
-    let facts = gather(call, &view.registry, &access, &service)?;
+    let facts = gather(call, &view.registry, &access, &service).await?;
     let is_unknown = facts.rules.is_none() && facts.instances.values().all(Vec::is_empty);
     if is_unknown && !access.left_out() && view.registry.service(&service).next().is_none() {
         return Err(Failure::NotFound(format!("there is no service {:?}", service.as_str())));
@@ -83,21 +83,37 @@ fn headers<'a>(lines: impl Iterator<Item = &'a str>) -> Result<HeaderMap, Failur
 }
 
 /// Reads the rules and the instances, as far as the caller may.
-fn gather(call: &Call<'_>, registry: &Registry, access: &Access, service: &ServiceName) -> Result<Facts, Failure> {
+async fn gather(
+    call: &Call<'_>,
+    registry: &Registry,
+    access: &Access,
+    service: &ServiceName,
+) -> Result<Facts, Failure> {
     let is_readable = |entry: &ConfigEntry| access.allows(Resource::Service, entry.name(), Level::Read);
     let entries = RULE_KINDS.into_iter().flat_map(|kind| registry.configs(kind));
     let entries: Vec<ConfigEntry> =
         entries.filter(|row| is_readable(&row.entry)).map(|row| (*row.entry).clone()).collect();
     let routes = entries.iter().flat_map(|entry| routes(entry, service.as_str())).collect();
-    let rules = compile(&entries.into_iter().collect(), service.as_str(), "");
+    let rules = compile(&entries.into_iter().collect(), service.as_str(), call.api.datacenter());
     let rules =
         rules.map_err(|error| Failure::Refused(format!("the rules of {service} cannot be followed: {error}")))?;
     let targets = rules.iter().flat_map(Rules::targets).map(|target| target.service.to_string());
     let names: BTreeSet<String> = targets.chain([service.as_str().to_owned()]).collect();
     let left: Vec<&str> = call.params.all("without").collect();
     let mut instances = BTreeMap::new();
+    let (token, mut cut_off) = (call.api.acl.token_of(call.token.as_ref()), Vec::new());
     for name in names {
-        let rows = registry.service(&service_name(&name)?).filter(|(node, instance)| {
+        let (service, datacenter) = spill::split(&name);
+        let (service, mut copy) = (service_name(service)?, None);
+        if let Some(datacenter) = datacenter {
+            copy = call.api.copies.read(datacenter, &service, &token).await;
+            cut_off.extend(copy.as_ref().is_none_or(|copy| !copy.is_live).then(|| name.clone()));
+            if copy.is_none() {
+                continue;
+            }
+        }
+        let (registry, access) = copy.as_ref().map_or((registry, access), |copy| (&*copy.registry, &copy.access));
+        let rows = registry.service(&service).filter(|(node, instance)| {
             can_read_instance(access, node, instance) && !left.contains(&instance.id.as_str())
         });
         let rows = rows.map(|(node, instance)| {
@@ -107,5 +123,5 @@ fn gather(call: &Call<'_>, registry: &Registry, access: &Access, service: &Servi
         });
         instances.insert(name, rows.collect());
     }
-    Ok(Facts { rules, routes, instances })
+    Ok(Facts { rules, routes, instances, cut_off })
 }

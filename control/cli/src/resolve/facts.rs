@@ -6,11 +6,13 @@ use callboard::route::{Rules, compile};
 use callboard_node::catalog::explain::{Facts, RULE_KINDS, routes};
 use callboard_proto::api::config::ConfigShown;
 use callboard_proto::api::health::ServiceEntry;
+use callboard_proto::api::meta::{FILTERED_BY_ACLS, KNOWN_LEADER};
 use callboard_proto::config_entry::ConfigEntry;
+use callboard_proto::spill;
 use serde_json::Value;
 
 use crate::check_output::fill_outputs;
-use crate::client::{Api, Target};
+use crate::client::{Api, Target, decode};
 use crate::error::{Failure, Kind};
 use crate::sight::Sight;
 
@@ -43,7 +45,8 @@ pub(crate) async fn rule_entries(api: &Api) -> Result<(Vec<ConfigEntry>, bool), 
 pub(super) async fn gather(api: &Api, service: &str) -> Result<(Facts, bool), Failure> {
     let (entries, mut is_filtered) = rule_entries(api).await?;
     let routes = entries.iter().flat_map(|entry| routes(entry, service)).collect();
-    let rules = compile(&entries.into_iter().collect(), service, "").map_err(|error| {
+    let datacenter = api.asked_datacenter().await?;
+    let rules = compile(&entries.into_iter().collect(), service, &datacenter).map_err(|error| {
         let text = format!("the rules of {service:?} cannot be followed");
         Failure::caused_by(Kind::Failed, text, &error)
             .hint("clients keep the last valid rules; correct the config entry")
@@ -51,7 +54,21 @@ pub(super) async fn gather(api: &Api, service: &str) -> Result<(Facts, bool), Fa
     let targets = rules.iter().flat_map(Rules::targets).map(|target| target.service.to_string());
     let names: BTreeSet<String> = targets.chain([service.to_owned()]).collect();
     let mut instances = BTreeMap::new();
+    let mut cut_off = Vec::new();
     for name in names {
+        if let (service, Some(datacenter)) = spill::split(&name) {
+            let (doing, target) = (format!("reading {name:?}"), Target::of("/v1/health/service/", service));
+            // Clients go on without a datacenter that they cannot read, and the explanation says so.
+            let answer = api.for_datacenter(datacenter).get(&doing, target.flag("stale", true)).await.ok();
+            if answer.as_ref().is_none_or(|answer| answer.header(KNOWN_LEADER) == Some("false")) {
+                cut_off.push(name.clone());
+            }
+            if let Some(answer) = answer {
+                is_filtered |= answer.header(FILTERED_BY_ACLS) == Some("true");
+                instances.insert(name, decode(&doing, &answer)?);
+            }
+            continue;
+        }
         match api.look::<Vec<ServiceEntry>>(Target::of("/v1/health/service/", &name)).await? {
             Sight::Seen { mut value, is_filtered: some } => {
                 fill_outputs(api, value.iter_mut().flat_map(|entry| &mut entry.checks)).await?;
@@ -69,7 +86,7 @@ pub(super) async fn gather(api: &Api, service: &str) -> Result<(Facts, bool), Fa
             None => failure.hint("callboard catalog services lists all"),
         });
     }
-    Ok((Facts { rules, routes, instances }, is_filtered))
+    Ok((Facts { rules, routes, instances, cut_off }, is_filtered))
 }
 
 /// The service with the most similar name.

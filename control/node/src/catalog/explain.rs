@@ -31,6 +31,8 @@ pub struct Facts {
     pub routes: Vec<String>,
     /// The instances of the service and of all services to which the rules lead.
     pub instances: BTreeMap<String, Vec<ServiceEntry>>,
+    /// The services among them whose datacenter does not respond, or does not accept the token.
+    pub cut_off: Vec<String>,
 }
 
 /// The client and the call to explain.
@@ -110,7 +112,7 @@ type Shares = BTreeMap<(String, String, String), f64>;
 /// # Errors
 /// If the SDK cannot build the rules.
 pub fn explain(facts: Facts, service: &str, caller: &Caller<'_>) -> Result<Explanation, callboard::Error> {
-    let Facts { rules, routes, instances } = facts;
+    let Facts { rules, routes, instances, cut_off } = facts;
     let Caller { call, zone, key } = caller;
     let key = key.map(|key| hash::key(key.as_bytes()));
     let catalog = Catalog::default();
@@ -122,7 +124,10 @@ pub fn explain(facts: Facts, service: &str, caller: &Caller<'_>) -> Result<Expla
     if key.is_some() {
         settings.policy = Policy::DxHash;
     }
-    let mut steps = Vec::new();
+    let mut steps: Vec<String> = cut_off
+        .iter()
+        .map(|name| format!("{name} cannot be read from its datacenter, so it is the last choice"))
+        .collect();
     let mut shares = Shares::new();
     let mut reached: Vec<(String, Option<&Target>)> = Vec::new();
     let mut standby: BTreeSet<String> = BTreeSet::new();
@@ -148,7 +153,7 @@ pub fn explain(facts: Facts, service: &str, caller: &Caller<'_>) -> Result<Expla
                 None if routes.is_empty() => {}
                 None => steps.push(format!("none of {} routes matches: calls go to {service}", routes.len())),
             }
-            follow(resolved, &chosen, key.is_some(), &mut steps, &mut shares, &mut reached);
+            follow(resolved, &chosen, key.is_some(), &cut_off, &mut steps, &mut shares, &mut reached);
             let parts = chosen.action.shares().flat_map(|(target, _)| &resolved.rules().targets()[target].failover);
             standby.extend(parts.map(|target| resolved.rules().targets()[*target].service.to_string()));
         }
@@ -190,6 +195,7 @@ fn follow<'a>(
     resolved: &'a ResolvedRules,
     chosen: &Chosen<'_>,
     has_key: bool,
+    cut_off: &[String],
     steps: &mut Vec<String>,
     shares: &mut Shares,
     reached: &mut Vec<(String, Option<&'a Target>)>,
@@ -205,24 +211,30 @@ fn follow<'a>(
         let label = label(&targets[target]);
         let sticky = if hash.is_some() { ", always the same for this call's key" } else { "" };
         steps.push(format!("{} go to {label}{sticky}", percent(part)));
-        let serving = resolved.serving_target(target);
-        if serving != target {
-            steps.push(format!(
-                "{label} has no healthy instance: its failover {} is used",
-                self::label(&targets[serving])
-            ));
+        let mut divided = resolved.shares(target, cut_off);
+        let keeps_some = divided.iter().any(|(serving, _)| *serving == target);
+        for (serving, share) in divided.iter().filter(|(serving, _)| *serving != target) {
+            let lack = if keeps_some { "too few healthy instances" } else { "no healthy instance" };
+            let extent = if divided.len() > 1 { format!(" for {}", percent(*share)) } else { String::new() };
+            steps.push(format!("{label} has {lack}: its failover {} is used{extent}", self::label(&targets[*serving])));
         }
-        let (serving, balancer) = (&targets[serving], resolved.balancer(serving));
-        let name = serving.service.to_string();
-        reached.push((name.clone(), Some(serving)));
-        let by_key = match serving.algorithm {
-            Some(algorithm) => matches!(algorithm, Algorithm::RingHash | Algorithm::Maglev),
-            // The application's own policy counts.
-            None => has_key,
-        };
-        match hash.filter(|_| by_key) {
-            None => add(shares, &name, balancer, part),
-            Some(hash) => add_picked(shares, &name, balancer, hash, part),
+        if let Some(hash) = hash {
+            divided = vec![(ResolvedRules::pick(&divided, hash), 1.0)];
+        }
+        for (serving, share) in divided {
+            let part = part * share;
+            let (serving, balancer) = (&targets[serving], resolved.balancer(serving));
+            let name = serving.service.to_string();
+            reached.push((name.clone(), Some(serving)));
+            let by_key = match serving.algorithm {
+                Some(algorithm) => matches!(algorithm, Algorithm::RingHash | Algorithm::Maglev),
+                // The application's own policy counts.
+                None => has_key,
+            };
+            match hash.filter(|_| by_key) {
+                None => add(shares, &name, balancer, part),
+                Some(hash) => add_picked(shares, &name, balancer, hash, part),
+            }
         }
     }
 }

@@ -198,6 +198,16 @@ impl Copies {
         })
     }
 
+    /// The fingerprint of a token's permissions in each other datacenter. Tokens with equal results get equal views.
+    #[must_use]
+    pub fn fingerprints(&self, token: &Secret) -> BTreeMap<String, Option<String>> {
+        let of = |datacenter: String| {
+            let access = self.access(&datacenter, self.0.acl.rules(), token);
+            (datacenter, access.map(|access| access.fingerprint().unwrap_or_default().to_owned()))
+        };
+        self.datacenters().into_iter().map(of).collect()
+    }
+
     /// Follows a service and returns its view. Only the first read of a service waits.
     pub async fn read(&self, datacenter: &str, service: &ServiceName, token: &Secret) -> Option<CopyView> {
         let copy = self.follow_for(datacenter, service, token)?;

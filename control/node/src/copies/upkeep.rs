@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use callboard_proto::ServiceName;
 use callboard_proto::config_entry::{ConfigEntry, EntryKind, ServiceResolver};
+use callboard_proto::{ServiceName, spill};
 use callboard_registry::prepared_query::failover_order;
 use callboard_registry::{Registry, Topic};
 
@@ -23,7 +23,7 @@ impl Copies {
         let mut links = self.links().subscribe();
         loop {
             let known = self.datacenters();
-            let named = named(&self.0.cluster.registry(), &known).into_iter();
+            let named = named(&self.0.cluster.registry(), self.links().own(), &known).into_iter();
             let _held: Vec<_> = named
                 .filter_map(|(datacenter, service)| self.follow(&datacenter, &ServiceName::parse(&service).ok()?))
                 .collect();
@@ -45,7 +45,7 @@ impl Copies {
 }
 
 /// The datacenters and services that resolvers and prepared queries can lead to.
-fn named(registry: &Registry, known: &[String]) -> Vec<(String, String)> {
+fn named(registry: &Registry, own: &str, known: &[String]) -> Vec<(String, String)> {
     let mut named = Vec::new();
     // The services of a template are known only when it is asked.
     for wanted in registry.queries().map(|row| &row.definition.service).filter(|wanted| !wanted.service.contains("${"))
@@ -54,19 +54,19 @@ fn named(registry: &Registry, known: &[String]) -> Vec<(String, String)> {
     }
     for row in registry.configs(EntryKind::ServiceResolver) {
         if let ConfigEntry::Resolver(resolver) = &*row.entry {
-            let or_own = |service: &String| if service.is_empty() { resolver.name.clone() } else { service.clone() };
+            let or_own = |service: String| if service.is_empty() { resolver.name.clone() } else { service };
             named.extend(
-                targets(resolver).map(|(datacenter, service)| (datacenter.to_ascii_lowercase(), or_own(service))),
+                targets(resolver, own).map(|(datacenter, service)| (datacenter.to_ascii_lowercase(), or_own(service))),
             );
         }
     }
     named
 }
 
-fn targets(resolver: &ServiceResolver) -> impl Iterator<Item = (&String, &String)> {
-    let failovers = resolver.failover.values().flat_map(|failover| {
-        let listed = failover.datacenters.iter().map(|datacenter| (datacenter, &failover.service));
-        listed.chain(failover.targets.iter().map(|target| (&target.datacenter, &target.service)))
-    });
-    failovers.chain(resolver.redirect.iter().map(|redirect| (&redirect.datacenter, &redirect.service)))
+/// The datacenters and services to which a resolver leads the callers in `own`.
+fn targets(resolver: &ServiceResolver, own: &str) -> impl Iterator<Item = (String, String)> {
+    let subsets = resolver.failover.keys().map(String::as_str).chain([""]);
+    let failovers =
+        subsets.flat_map(move |subset| spill::failover(resolver, subset, own)).map(|to| (to.datacenter, to.service));
+    failovers.chain(resolver.redirect.clone().map(|to| (to.datacenter, to.service)))
 }

@@ -17,6 +17,8 @@ use crate::message::{
 const FAILURES: u32 = 5;
 /// The default maximum share of instances that are ejected, in percent. The clients' own 10 % would eject none of nine.
 const EJECTED_SHARE: u32 = 50;
+/// The same with a failover to another datacenter: Envoy calls a dead local instance until it is ejected.
+const EJECTED_SHARE_WITH_REMOTE: u32 = 99;
 /// gRPC clients eject by the share of failures in an interval, in percent.
 const FAILURE_SHARE: u32 = 50;
 /// Stands for no limit of concurrent calls. Without a value, gRPC fails calls above 1,024; Java's integers are signed.
@@ -39,6 +41,10 @@ pub(super) fn cluster(input: &Input<'_>, end: &End<'_>) -> Cluster {
     let stats = input.chain.targets.get(target).map(|target| target.name.clone()).unwrap_or_default();
     // gRPC clients avoid an instance that refuses connections by themselves; Envoy has to eject it.
     let check = settings.passive_health_check.clone().or_else(|| (!input.client.is_grpc()).then(Default::default));
+    let datacenter = |id: &String| input.chain.targets.get(id).map(|target| &target.datacenter);
+    let mut failover = end.resolver.failover.iter().flat_map(|failover| &failover.targets);
+    let has_remote = failover.any(|other| datacenter(other) != datacenter(target));
+    let ejected_share = if has_remote { EJECTED_SHARE_WITH_REMOTE } else { EJECTED_SHARE };
     let cluster = Cluster {
         name,
         // The name under which Consul's users find a cluster in Envoy's metrics.
@@ -47,7 +53,7 @@ pub(super) fn cluster(input: &Input<'_>, end: &End<'_>) -> Cluster {
         eds_cluster_config: Some(source),
         connect_timeout: connect_timeout.map(Into::into),
         circuit_breakers: circuit_breakers(settings.limits.as_ref(), input.client),
-        outlier_detection: check.map(|check| outlier_detection(&check, input.client)),
+        outlier_detection: check.map(|check| outlier_detection(&check, ejected_share, input.client)),
         // Critical instances are never called, however many there are.
         common_lb_config: Some(CommonLbConfig { healthy_panic_threshold: Some(Percent { value: 0.0 }) }),
         typed_extension_protocol_options: http_version(&input.chain.protocol),
@@ -84,11 +90,11 @@ fn circuit_breakers(limits: Option<&UpstreamLimits>, client: ClientKind) -> Opti
     Some(CircuitBreakers { thresholds: vec![thresholds] })
 }
 
-fn outlier_detection(check: &PassiveHealthCheck, client: ClientKind) -> OutlierDetection {
+fn outlier_detection(check: &PassiveHealthCheck, ejected_share: u32, client: ClientKind) -> OutlierDetection {
     let common = OutlierDetection {
         interval: time(check.interval).map(Into::into),
         base_ejection_time: check.base_ejection_time.and_then(time).map(Into::into),
-        max_ejection_percent: check.max_ejection_percent.or(Some(EJECTED_SHARE)),
+        max_ejection_percent: check.max_ejection_percent.or(Some(ejected_share)),
         ..OutlierDetection::default()
     };
     let failures = Some(check.max_failures).filter(|failures| *failures > 0);

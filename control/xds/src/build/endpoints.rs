@@ -2,7 +2,7 @@
 //!
 //! The caller's zone comes first. gRPC clients leave a priority only when all of its instances fail, so a small local
 //! zone would get all calls: below 1/1.4 of the mean zone's size, the other zones share its priority and take over a
-//! part in proportion.
+//! part in proportion. For the same reason, targets that divide the calls share the first priority.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -29,13 +29,26 @@ pub(super) fn assignment(input: &Input<'_>, end: &End<'_>) -> ClusterLoadAssignm
         ClientKind::Grpc | ClientKind::GrpcCore if !is_ring => Grouping::ByWeight,
         _ => Grouping::Together,
     };
-    let failover = end.resolver.failover.iter().flat_map(|failover| &failover.targets);
-    let targets = std::iter::once(&end.resolver.target).chain(failover);
-    let found = distinct(targets.clone().map(|target| input.backends.get(target).map_or(&[][..], Vec::as_slice)));
-    let levels = targets.zip(&found).flat_map(|(target, backends)| {
+    let targets = input.shares.get(&end.resolver.target).into_iter().flatten();
+    let (called, standby): (Vec<_>, Vec<_>) = targets.partition(|(_, share)| *share > 0.0);
+    let targets = called.iter().chain(&standby);
+    let found = distinct(targets.clone().map(|(id, _)| input.backends.get(id).map_or(&[][..], Vec::as_slice)));
+    let (mut first, mut later) = (Vec::new(), Vec::new());
+    for ((target, share), backends) in targets.zip(&found) {
         let region = if *target == end.resolver.target { "" } else { target.as_str() };
-        levels(backends, region, input.zone, grouping)
-    });
+        let mut levels = levels(backends, region, input.zone, grouping).into_iter();
+        if called.len() > 1
+            && *share > 0.0
+            && let Some(level) = levels.next()
+        {
+            match grouping {
+                Grouping::ByWeight => first.extend(scaled(level, *share)),
+                Grouping::Together => first.extend(level.into_iter().map(|all| with_scaled_instances(all, *share))),
+            }
+        }
+        later.extend(levels);
+    }
+    let levels = std::iter::once(first).filter(|level| !level.is_empty()).chain(later);
     let localities = levels.zip(0..).flat_map(|(level, priority)| {
         level.into_iter().map(move |locality| LocalityLbEndpoints { priority, ..locality })
     });
@@ -81,6 +94,15 @@ fn scaled(localities: Vec<LocalityLbEndpoints>, share: f64) -> impl Iterator<Ite
         let scaled = (WEIGHTS * share * weight(&locality) / total).round().max(1.0);
         LocalityLbEndpoints { load_balancing_weight: Some(scaled as u32), ..locality }
     })
+}
+
+/// A locality whose instances have weights that add up to a share.
+fn with_scaled_instances(mut locality: LocalityLbEndpoints, share: f64) -> LocalityLbEndpoints {
+    let total = f64::from(locality.load_balancing_weight.replace(1).unwrap_or(1));
+    for weight in locality.lb_endpoints.iter_mut().filter_map(|instance| instance.load_balancing_weight.as_mut()) {
+        *weight = (WEIGHTS * share * f64::from(*weight) / total).round().max(1.0) as u32;
+    }
+    locality
 }
 
 /// `zone` is the name of a locality that has all instances.

@@ -66,6 +66,8 @@ pub(crate) struct Input<'a> {
     pub(crate) zone: &'a str,
     /// The callable instances by target.
     pub(crate) backends: &'a BTreeMap<String, Vec<Backend>>,
+    /// By target: itself and its failover targets in the order of preference, with their shares of its calls.
+    pub(crate) shares: &'a BTreeMap<String, Vec<(String, f64)>>,
 }
 
 /// The end of a chain: a resolver with its policy.

@@ -10,6 +10,7 @@ use callboard_proto::config_entry::Action;
 use callboard_proto::enforce::{Comparison, Condition, Decision, Part};
 use callboard_proto::intention::ANY;
 
+use super::tls::id_matcher;
 use crate::message::{
     Authenticated, HeaderMatcher, PathMatcher, PermissionSet, PrincipalSet, RbacPermission, RbacPolicy, RbacPrincipal,
     RbacRules, StringMatcher,
@@ -39,7 +40,7 @@ pub(super) fn rules(callers: &[(&str, Decision)], default: Action, id: &dyn Fn(&
 /// Matches a caller. `*` matches every caller that no earlier intention names.
 fn caller(source: &str, decided: &[&str], id: &dyn Fn(&str) -> String) -> RbacPrincipal {
     let named = |name: Option<&str>| {
-        let name = name.map(|name| StringMatcher { exact: Some(id(name)), ignore_case: true, ..Default::default() });
+        let name = name.map(|name| id_matcher(id(name)));
         RbacPrincipal { authenticated: Some(Authenticated { principal_name: name }), ..RbacPrincipal::default() }
     };
     if source != ANY {

@@ -20,7 +20,7 @@ mod tls;
 pub(crate) use self::exposed::exposed;
 pub(crate) use self::input::{Backend, ClientKind, Input, Resource};
 pub(crate) use self::proxy::{Inbound, inbound, intention_filters, listener as upstream_listener};
-pub(crate) use self::tls::{secrets, tcp_callers, with_tls};
+pub(crate) use self::tls::{ANY_DATACENTER, secrets, tcp_callers, with_tls};
 use crate::message::{
     ApiListener, Cluster, ConfigSource, EdsClusterConfig, Filter, HttpConnectionManager, Listener, Rds,
     RouteConfiguration, Router, Typed, VirtualHost,

@@ -36,7 +36,7 @@ pub(crate) fn listener(input: &Input<'_>, address: Address) -> Resource {
         format!("{}:{port}", socket.address)
     });
     let place = socket.or_else(|| address.pipe.as_ref().map(|pipe| pipe.path.clone())).unwrap_or_default();
-    let prefix = format!("upstream.{}.default.default.{}", input.service, input.chain.datacenter);
+    let prefix = format!("upstream.{}.default.default.{}", input.chain.service_name, input.chain.datacenter);
     let filter = if input.is_http() {
         http(HttpConnectionManager { stat_prefix: prefix, http_filters: vec![router()], ..by_routes(input.service) })
     } else {
@@ -78,7 +78,7 @@ pub(crate) struct Inbound<'a> {
     pub(crate) intentions: &'a [(&'a str, Decision)],
     /// The action if no intention matches.
     pub(crate) default: Action,
-    /// The SPIFFE id of a service.
+    /// The SPIFFE id of a service in any datacenter.
     pub(crate) id: &'a dyn Fn(&str) -> String,
 }
 

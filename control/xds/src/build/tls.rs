@@ -14,6 +14,8 @@ use crate::message::{
 const LEAF: &str = "leaf";
 const ROOTS: &str = "roots";
 const TCP_CALLERS: &str = "tcp_callers";
+/// Stands for every datacenter in a SPIFFE id. Intentions name a service wherever it runs.
+pub(crate) const ANY_DATACENTER: &str = "*";
 
 /// The secrets of a proxy: its certificate with the issuers, its key, and the roots, all in PEM.
 pub(crate) fn secrets(chain: &str, key: &str, roots: &str) -> [Resource; 2] {
@@ -85,9 +87,17 @@ fn context(limits: &TlsLimits, roots: &str, peers: &[String], alpn: &[&str]) -> 
     }
 }
 
+/// Matches a SPIFFE id, which may contain [`ANY_DATACENTER`].
+pub(super) fn id_matcher(id: String) -> StringMatcher {
+    let Some((before, after)) = id.split_once(ANY_DATACENTER) else {
+        return StringMatcher { exact: Some(id), ignore_case: true, ..StringMatcher::default() };
+    };
+    let pattern = format!("(?i){}[^/]+{}", regex::escape(before), regex::escape(after));
+    StringMatcher { safe_regex: Some(pattern.as_str().into()), ..StringMatcher::default() }
+}
+
 fn san(id: String) -> SubjectAltNameMatcher {
-    let matcher = StringMatcher { exact: Some(id), ignore_case: true, ..StringMatcher::default() };
-    SubjectAltNameMatcher { san_type: SubjectAltNameMatcher::URI, matcher: Some(matcher) }
+    SubjectAltNameMatcher { san_type: SubjectAltNameMatcher::URI, matcher: Some(id_matcher(id)) }
 }
 
 fn socket(context: &impl Typed) -> TransportSocket {

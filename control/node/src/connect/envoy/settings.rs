@@ -77,7 +77,7 @@ pub struct ExposedPath {
 /// An upstream that gets a listener.
 #[derive(Debug)]
 pub struct UpstreamSettings {
-    /// The called service.
+    /// The called service; in another datacenter `NAME.service.DATACENTER.consul`.
     pub service: String,
     /// Where the application calls it.
     pub socket: Socket,
@@ -172,9 +172,6 @@ impl ProxySettings {
         if upstream.destination_type == "prepared_query" {
             return Err("prepared queries are not supported".to_owned());
         }
-        if !upstream.datacenter.is_empty() && !upstream.datacenter.eq_ignore_ascii_case(datacenter) {
-            return Err("other datacenters are not supported".to_owned());
-        }
         let (mut own, mut merged) = (Fields::of(&upstream.config), Fields::of(merged));
         for name in ["envoy_listener_json", "envoy_cluster_json"] {
             if is_set(&own.take(name)) || is_set(&merged.take(name)) {
@@ -188,7 +185,11 @@ impl ProxySettings {
         }
         let limits = from_value(limits, Unknown::Ignore).map_err(|error| format!("Config.{}", error.detail()))?;
         let mut config = UpstreamConfig { protocol: protocol(&mut merged), ..limits };
-        let (service, socket) = (upstream.destination_name.clone(), socket(upstream)?);
+        let service = match upstream.datacenter.is_empty() || upstream.datacenter.eq_ignore_ascii_case(datacenter) {
+            true => upstream.destination_name.clone(),
+            false => callboard_proto::spill::in_datacenter(&upstream.destination_name, &upstream.datacenter),
+        };
+        let socket = socket(upstream)?;
         if self.upstreams.iter().any(|other| other.socket == socket) {
             return Err("another upstream has its address".to_owned());
         }

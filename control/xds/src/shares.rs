@@ -1,0 +1,70 @@
+//! The shares of a chain's targets and of their failover targets, and the policy that follows from them.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use callboard_proto::api::discovery_chain::{Chain, Target};
+use callboard_proto::config_entry::{ConfigEntry, EntryKind, ServiceResolver};
+use callboard_proto::spill::{self, Capacity, Spill};
+use callboard_registry::Registry;
+use tokio::time::Instant;
+
+/// How often clients get new weights while calls return.
+pub(crate) const STEP: Duration = Duration::from_secs(1);
+
+/// How the calls are divided.
+#[derive(Default)]
+pub(crate) struct Shares {
+    /// By target: itself and its failover targets with their shares, those that are cut off last.
+    pub(crate) by_target: BTreeMap<String, Vec<(String, f64)>>,
+    /// The targets to which calls are returning, and when their share was computed.
+    pub(crate) returning: BTreeMap<String, Instant>,
+}
+
+impl Shares {
+    /// Computes the shares that follow these. A cluster has one policy, so each resolver of the chain gets that of the
+    /// datacenter with the largest share.
+    pub(crate) fn next(
+        &self,
+        registry: &Registry,
+        chain: &mut Chain,
+        capacities: &BTreeMap<String, Capacity>,
+    ) -> Shares {
+        let (mut next, now) = (Shares::default(), Instant::now());
+        for node in chain.nodes.values_mut() {
+            let Some(end) = &node.resolver else { continue };
+            let ids = std::iter::once(&end.target).chain(end.failover.iter().flat_map(|failover| &failover.targets));
+            let targets: Vec<&Target> = ids.filter_map(|id| chain.targets.get(id)).collect();
+            let Some(own) = targets.first() else { continue };
+            let resolver = resolver(registry, &own.service);
+            let leaves = targets.iter().any(|target| target.datacenter != own.datacenter);
+            let spill = resolver.map(|resolver| Spill::of(resolver, leaves)).unwrap_or_default();
+            let capacity = |target: &Target| capacities.get(&target.id).copied().unwrap_or_default();
+            let measured: Vec<Capacity> = targets.iter().copied().map(capacity).collect();
+            let before = self.by_target.get(&own.id).and_then(|shares| shares.iter().find(|(id, _)| *id == own.id));
+            let elapsed = self.returning.get(&own.id).map_or(Duration::ZERO, |then| now - *then);
+            let shares = spill.shares(&measured, before.map_or(1.0, |(_, share)| spill.ceiling(*share, elapsed)));
+            if shares[0] < spill.shares(&measured, 1.0)[0] {
+                next.returning.insert(own.id.clone(), now);
+            }
+            let mut shares: Vec<(&Target, f64)> = targets.iter().copied().zip(shares).collect();
+            shares.sort_by_key(|(target, _)| capacity(target).is_cut_off);
+            let largest = shares.iter().rev().max_by(|a, b| a.1.total_cmp(&b.1));
+            let policy =
+                resolver.zip(largest).map(|(resolver, (target, _))| spill::policy(resolver, &target.datacenter));
+            if let Some(policy) = policy.filter(|policy| !policy.is_empty()) {
+                policy.clone_into(&mut node.load_balancer.get_or_insert_default().policy);
+            }
+            next.by_target
+                .insert(own.id.clone(), shares.into_iter().map(|(target, share)| (target.id.clone(), share)).collect());
+        }
+        next
+    }
+}
+
+fn resolver<'a>(registry: &'a Registry, service: &str) -> Option<&'a ServiceResolver> {
+    match &*registry.config(EntryKind::ServiceResolver, service)?.entry {
+        ConfigEntry::Resolver(resolver) => Some(resolver),
+        _ => None,
+    }
+}
