@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::process::Command;
 use std::time::Duration;
 
+use callboard_tests::datacenter::WanServer;
 use callboard_tests::node::Node;
 use callboard_tests::process::Process;
 use callboard_tests::{binaries, wait};
@@ -172,5 +173,19 @@ fn blocking_needs_no_runtime() {
     let said = run(&node, "blocking", &[]);
     for part in ["picked greeter-", "hello from port", "run number 1", "deregistered: true"] {
         assert!(said.contains(part), "{part}: {said}");
+    }
+}
+
+#[test]
+fn two_regions_moves_calls_and_brings_them_back() {
+    let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
+    let [near, far] = ["dc1", "dc2"].map(|name| WanServer::alone(name, folder.path(), &serde_json::json!({})));
+    near.link(&far);
+    let mut command = Command::new(binaries::example("two_regions"));
+    command.arg(far.member.http.address.to_string()).env("CALLBOARD_HTTP_ADDR", near.member.http.address.to_string());
+    let mut example = Process::start(&mut command);
+    assert!(example.wait(LIMIT).success(), "{}", example.stderr());
+    for line in ["no local instance: 100 %", "both are back: 0 %", "failed calls: 0"] {
+        assert!(example.stdout().contains(line), "{}", example.stdout());
     }
 }

@@ -113,7 +113,7 @@ async fn serve(stream: TcpStream, name: &'static str, shared: Arc<Shared>) -> st
 }
 
 /// The response of a unary call: a `google.protobuf.StringValue`. The header `x-seen` has the name, the path and the user;
-/// the path `/silent` is never answered, and `/500` has that status.
+/// the path `/silent` is never answered, `/500` has that status, and `/plain` is not declared as gRPC.
 async fn answer(
     request: Request<Incoming>,
     name: &str,
@@ -128,7 +128,7 @@ async fn answer(
     let user = if users.is_empty() { "-".to_owned() } else { users.join(",") };
     let response = Response::builder()
         .status(if head.uri.path() == "/500" { 500 } else { 200 })
-        .header("content-type", "application/grpc")
+        .header("content-type", if head.uri.path() == "/plain" { "text/plain" } else { "application/grpc" })
         .header("x-seen", format!("{name} {} {user}", head.uri.path()));
     if fails {
         return Ok(response.header("grpc-status", "14").body(BoxBody::default()).expect("the headers are valid"));

@@ -5,3 +5,4 @@ mod copies;
 mod links;
 mod outages;
 mod primary;
+mod spill_over;

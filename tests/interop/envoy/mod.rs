@@ -4,4 +4,5 @@ mod agent_tls;
 mod connections;
 mod native;
 mod settings;
+mod spill_over;
 mod stage;
