@@ -17,7 +17,7 @@ use callboard_registry::{Registry, Resolved};
 use quick_cache::Weighter;
 use quick_cache::unsync::Cache;
 
-use super::context::RegistryView;
+use super::view::RegistryView;
 use crate::catalog::gateway::ingress;
 use crate::copies::{instance_for_wan, node_for_wan};
 

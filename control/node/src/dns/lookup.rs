@@ -18,9 +18,9 @@ use http::{Request, Response};
 use http_body_util::{BodyExt as _, Limited};
 use hyper::body::Incoming;
 
-use super::context::RegistryView;
 use super::find::{HealthyInstance, InstanceCache, find_rows, node_row};
 use super::message::{Foreign, FoundIn, FoundRows, Question, RowsByType, appended};
+use super::view::RegistryView;
 use crate::copies::{ALL, Copies, CopyView, node_for_wan};
 
 /// The route of lookups on a link.

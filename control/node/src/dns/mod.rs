@@ -21,6 +21,7 @@ mod tcp;
 #[cfg(test)]
 mod tests;
 mod udp;
+mod view;
 mod wire;
 
 pub use counters::DnsCounters;

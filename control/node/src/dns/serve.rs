@@ -9,11 +9,12 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::warn;
 
-use super::context::{RegistryView, Shared, Source};
+use super::context::{Shared, Source};
 use super::counters::DnsCounters;
 use super::lookup::Finder;
 use super::options::DnsOptions;
 use super::remote::Remote;
+use super::view::RegistryView;
 use super::{tcp, udp};
 
 /// The maximum number of queries that wait for recursors.

@@ -7,8 +7,9 @@ use proptest::prelude::*;
 use tokio::sync::Semaphore;
 use tokio_util::task::TaskTracker;
 
-use super::super::context::{RegistryView, Shared};
+use super::super::context::Shared;
 use super::super::respond::{Carrier, Responder, Step};
+use super::super::view::RegistryView;
 use super::*;
 
 const STATUSES: [CheckStatus; 3] = [CheckStatus::Passing, CheckStatus::Warning, CheckStatus::Critical];

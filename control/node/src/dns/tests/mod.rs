@@ -24,8 +24,9 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::context::{RegistryView, Source};
+use super::context::Source;
 use super::serve::serve_from;
+use super::view::RegistryView;
 use super::*;
 
 /// A running server, stopped when dropped.
