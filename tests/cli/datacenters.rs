@@ -104,6 +104,7 @@ fn commands_with_a_datacenter_act_there_and_not_here() {
         "status -datacenter dc2",
         "leave -datacenter dc2",
         "maint -datacenter dc2 -enable",
+        "services deregister -datacenter dc2 -id web",
         "lock -datacenter dc2 job true",
         "exec -datacenter dc2 true",
     ] {

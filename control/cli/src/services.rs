@@ -173,6 +173,7 @@ fn from_flags(flags: &Register) -> Result<Value, Failure> {
 
 async fn register(flags: Register) -> CommandResult {
     let api = flags.client.api()?;
+    api.require_own_datacenter("services register").await?;
     let definitions = match (flags.files.is_empty(), &flags.name) {
         (true, None) => return Err(Failure::usage("Service registration requires at least one argument or flags.")),
         (false, Some(_)) => return Err(Failure::usage("set either files or -name, not both")),
@@ -190,6 +191,7 @@ async fn register(flags: Register) -> CommandResult {
 
 async fn deregister(flags: Deregister) -> CommandResult {
     let api = flags.client.api()?;
+    api.require_own_datacenter("services deregister").await?;
     let ids: Vec<String> = match (&flags.id, flags.files.is_empty()) {
         (Some(id), true) => vec![id.clone()],
         (None, false) => {

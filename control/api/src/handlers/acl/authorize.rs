@@ -17,10 +17,8 @@ const QUESTIONS_MAX: usize = 1024;
 pub(crate) const ROUTES: &[Route] = &[
     Route {
         path: "/v1/acl/replication",
-        operations: &[get("Show the status of ACL replication, which is always disabled", |call| {
-            ready(replication(call))
-        })
-        .returns(Body::Object(REPLICATION))],
+        operations: &[get("Show the status of ACL replication", |call| ready(replication(call)))
+            .returns(Body::Object(REPLICATION))],
     },
     Route {
         path: "/v1/internal/acl/authorize",
