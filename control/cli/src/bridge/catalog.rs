@@ -31,19 +31,14 @@ pub(super) struct Catalog<'a> {
     apis: &'a [Api; 2],
     pairing: &'a Pairing,
     stand_ins: &'a mut StandIns,
-    watchdogs: [Watchdog; 2],
-    leftovers: [Leftovers; 2],
-    /// The names of the mirrors on each side.
-    mirrors: [BTreeSet<String>; 2],
+    sides: [Mirrors<'a>; 2],
     secrets: [Option<String>; 2],
-    /// The instances that differed in the last round: as wanted and as found.
-    rewritten: [BTreeMap<String, [Option<Value>; 2]>; 2],
 }
 
 impl<'a> Catalog<'a> {
     pub(super) fn new(apis: &'a [Api; 2], pairing: &'a Pairing, stand_ins: &'a mut StandIns) -> Self {
-        let (watchdogs, leftovers, mirrors, secrets, rewritten) = Default::default();
-        Self { apis, pairing, stand_ins, watchdogs, leftovers, mirrors, secrets, rewritten }
+        let sides = SIDES.map(|side| Mirrors::new(&apis[side], side));
+        Self { apis, pairing, stand_ins, sides, secrets: [None, None] }
     }
 
     /// Brings the mirrors of both sides up to date.
@@ -60,10 +55,10 @@ impl<'a> Catalog<'a> {
                 request::respond(&apis[Side::Callboard], &id, response).await?;
             }
         }
-        for side in SIDES {
-            self.mirrors[side] =
-                self.mirror_to(side, &hosts, &mut round).await.map_err(|failure| side.failed(failure))?;
-            self.leftovers[side].remove(&apis[side], side, &hosts[side], &mut round).await;
+        let [consul, callboard] = self.sides.each_mut().map(|side| Box::pin(side.update(&hosts, self.stand_ins)));
+        let results: [_; 2] = tokio::join!(consul, callboard).into();
+        for (side, result) in SIDES.into_iter().zip(results) {
+            round.include(result.map_err(|failure| side.failed(failure))?);
             round.counts[side] = hosts[side].values().filter(|host| !host.is_mirror()).count();
         }
         round.notes.extend(self.stand_ins.keys().map(|name| format!("node {name} is moving")));
@@ -72,9 +67,11 @@ impl<'a> Catalog<'a> {
 
     /// Makes the watchdogs cover the mirrors of the last round.
     pub(super) async fn guard(&mut self, round: &mut Round) {
-        for side in SIDES {
-            let (secret, nodes) = (self.secrets[side].as_deref(), self.mirrors[side].clone());
-            let covered = self.watchdogs[side].cover(&self.apis[side], secret, nodes).await;
+        let [consul, callboard] = self.sides.each_mut().map(|mirrors| {
+            mirrors.watchdog.cover(mirrors.api, self.secrets[mirrors.side].as_deref(), mirrors.names.clone())
+        });
+        let results: [_; 2] = tokio::join!(consul, callboard).into();
+        for (side, covered) in SIDES.into_iter().zip(results) {
             if let Some(reason) = covered.unwrap_or_else(|failure| Some(failure.line())) {
                 round.refused.insert(format!("the watchdog in {side} does not work: {reason}"));
             }
@@ -97,15 +94,27 @@ impl<'a> Catalog<'a> {
         let (to, seconds) = (from.other(), LIFETIME.as_secs());
         (copies.len() == 2).then(|| Ok(format!("Stop {from} on {name} and start {to} within {seconds} seconds")))
     }
+}
 
-    /// Returns the names of the mirrors on this side.
-    async fn mirror_to(
-        &mut self,
-        side: Side,
-        hosts: &[Hosts; 2],
-        round: &mut Round,
-    ) -> Result<BTreeSet<String>, Failure> {
-        let api = &self.apis[side];
+/// The mirrors on one side. Both sides are written at once, so that their delays do not add up.
+struct Mirrors<'a> {
+    api: &'a Api,
+    side: Side,
+    names: BTreeSet<String>,
+    watchdog: Watchdog,
+    leftovers: Leftovers,
+    /// The instances that differed in the last round: as wanted and as found.
+    rewritten: BTreeMap<String, [Option<Value>; 2]>,
+}
+
+impl<'a> Mirrors<'a> {
+    fn new(api: &'a Api, side: Side) -> Self {
+        let (names, watchdog, leftovers, rewritten) = Default::default();
+        Self { api, side, names, watchdog, leftovers, rewritten }
+    }
+
+    async fn update(&mut self, hosts: &[Hosts; 2], stand_ins: &StandIns) -> Result<Round, Failure> {
+        let (api, side, mut round) = (self.api, self.side, Round::new());
         let (mut wanted, mut present) = (RegistryContents::default(), RegistryContents::default());
         let members = rows(api.json("Error reading the members", Target::new("/v1/agent/members")).await?);
         let gone = members.iter().filter(|member| GONE.iter().any(|status| member["Status"] == *status));
@@ -117,7 +126,7 @@ impl<'a> Catalog<'a> {
                 Some(here) if side == Side::Callboard && is_imported(here, host) => here.put_into(&mut present),
                 Some(here) => {
                     let is_resolved = has_moved(host, here) || (side == Side::Consul && is_imported(host, here));
-                    if !is_resolved && !host.services.is_empty() && !self.stand_ins.contains_key(name) {
+                    if !is_resolved && !host.services.is_empty() && !stand_ins.contains_key(name) {
                         round.conflicts.insert(format!("node {name}: both sides have it, so it is not mirrored"));
                     }
                     continue;
@@ -135,7 +144,7 @@ impl<'a> Catalog<'a> {
             }
             mirror(host.clone(), &side.other().to_string()).put_into(&mut wanted);
         }
-        for stand_in in self.stand_ins.values() {
+        for stand_in in stand_ins.values() {
             mirror(stand_in.host(), "moving").put_into(&mut wanted);
         }
         for host in hosts[side].values() {
@@ -145,18 +154,20 @@ impl<'a> Catalog<'a> {
                 present.put(RowKind::Check, format!("{}/{BRIDGE}", host.name), check.clone());
             }
         }
-        self.write(side, &wanted, &present, round).await
+        self.names = self.write(&wanted, &present, &mut round).await?;
+        self.leftovers.remove(api, side, &hosts[side], &mut round).await;
+        Ok(round)
     }
 
+    /// Returns the names of the mirrors.
     async fn write(
         &mut self,
-        side: Side,
         wanted: &RegistryContents,
         present: &RegistryContents,
         round: &mut Round,
     ) -> Result<BTreeSet<String>, Failure> {
-        let mut changes = wanted.differences(present);
-        let (before, mut rewritten) = (std::mem::take(&mut self.rewritten[side]), BTreeMap::new());
+        let (side, mut changes) = (self.side, wanted.differences(present));
+        let (before, mut rewritten) = (std::mem::take(&mut self.rewritten), BTreeMap::new());
         changes.retain(|(change, row)| {
             if (*change, row.noun) != (Change::Changed, RowKind::Service) {
                 return *change != Change::Same;
@@ -170,9 +181,9 @@ impl<'a> Catalog<'a> {
             rewritten.insert(row.to_string(), both);
             !is_futile
         });
-        let refused = Writer::new(&self.apis[side], present).apply(&changes).await?;
+        let refused = Writer::new(self.api, present).apply(&changes).await?;
         rewritten.retain(|row, _| !refused.contains_key(row));
-        self.rewritten[side] = rewritten;
+        self.rewritten = rewritten;
         round.wrote(side, changes.len(), &refused);
         let exists = |name: &String| {
             present.get(RowKind::Node, name).is_some() || !refused.contains_key(&format!("node {name}"))

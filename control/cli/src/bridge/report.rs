@@ -36,6 +36,14 @@ impl Round {
         Self { began: Instant::now(), counts: [0; 2], written: 0, conflicts, refused, notes }
     }
 
+    /// Adds the writes and findings of a part of this round.
+    pub(super) fn include(&mut self, part: Round) {
+        self.written += part.written;
+        self.conflicts.extend(part.conflicts);
+        self.refused.extend(part.refused);
+        self.notes.extend(part.notes);
+    }
+
     pub(super) fn wrote(&mut self, side: Side, tried: usize, refused: &Refused) {
         self.written += tried - refused.len();
         self.refused.extend(refused.iter().map(|(row, reason)| format!("{row} in {side}: {reason}")));

@@ -135,8 +135,10 @@ async fn mirror(
             let mut round = catalog.round().await?;
             catalog.guard(&mut round).await;
             drop(catalog);
+            // After writes, which take time and often come in bursts, the next round is overdue.
+            let pause = if round.written > 0 { PAUSE.saturating_sub(round.began.elapsed()) } else { PAUSE };
             report.send_modify(|report| report.catalog.advance(round));
-            sleep(PAUSE).await;
+            sleep(pause).await;
         }
     };
     tokio::select! {
