@@ -22,8 +22,6 @@ use tracing::{error, info};
 use crate::check::Checks;
 use crate::local_state::{LocalState, Writer};
 
-/// The name of the bridge's own node, service and check, and the metadata key that marks a mirrored node or instance.
-pub const BRIDGE: &str = "callboard-bridge";
 /// The file with [`Adopted`].
 const RECORD: &str = "adopted-from-consul.json";
 

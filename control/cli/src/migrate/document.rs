@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-pub(crate) use callboard_node::consul_data::BRIDGE;
+pub(crate) use callboard_node::local_state::BRIDGE;
 use callboard_proto::check::SERF_HEALTH;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};

@@ -7,7 +7,9 @@ use callboard_proto::{Instance, InstanceId, NodeName};
 use callboard_registry::Registry;
 
 use super::entry::{Entry, Key, Registered, Writer, is_of_agent};
-use crate::consul_data::BRIDGE;
+
+/// The name of the bridge's own node, service and check, and the metadata key that marks a mirrored node or instance.
+pub const BRIDGE: &str = "callboard-bridge";
 
 /// The services and checks on a node that were registered with its agent, as far as the rows show it.
 pub(super) fn registered_on(registry: &Registry, node: &NodeName) -> Vec<(Key, Entry)> {
