@@ -162,7 +162,7 @@ impl ConfigEntry {
         validate_meta("Meta", meta).map_err(|error| InvalidEntry(error.0))?;
         match self {
             ConfigEntry::Defaults(entry) => entry.validate(),
-            ConfigEntry::Resolver(entry) => entry.validate(),
+            ConfigEntry::Resolver(entry) => entry.validate().and_then(|()| crate::spill::validate(entry)),
             ConfigEntry::Splitter(entry) => entry.validate(),
             ConfigEntry::Router(entry) => entry.validate(),
             ConfigEntry::Intentions(entry) => entry.validate(),

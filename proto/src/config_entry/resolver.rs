@@ -174,7 +174,6 @@ impl ServiceResolver {
             }
             self.validate_failover(&format!("Failover[{subset:?}]"), failover)?;
         }
-        crate::spill::validate(self)?;
         rules.not_negative("ConnectTimeout", self.connect_timeout)?;
         rules.not_negative("RequestTimeout", self.request_timeout)?;
         self.load_balancer.as_ref().map_or(Ok(()), LoadBalancer::validate)
