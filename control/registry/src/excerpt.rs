@@ -60,7 +60,7 @@ impl Registry {
         for name in nodes {
             let registered = self.instances_on(&name).filter_map(|instance| self.registration(&name, &instance.id));
             excerpt.instances.extend(registered.map(|instance| (name.clone(), instance.clone())));
-            excerpt.checks.extend(self.checks_on(&name).cloned());
+            excerpt.checks.extend(self.checks_on(&name).map(|check| check_for_agent(check, own)));
         }
         excerpt
     }
@@ -102,6 +102,15 @@ impl Registry {
         excerpt.tokens = tokens.values().map(without_method).collect();
         excerpt
     }
+}
+
+/// A check as an agent may see it. The probes of other nodes are left out, because they may contain credentials.
+pub(crate) fn check_for_agent(check: &Arc<Check>, own: &NodeName) -> Arc<Check> {
+    let probes = check.definition.as_ref().is_some_and(|definition| !matches!(definition.probe, Probe::Alias { .. }));
+    if probes && check.node.folded() != own.folded() {
+        return Arc::new(Check { definition: None, shown_definition: Text::default(), ..Check::clone(check) });
+    }
+    check.clone()
 }
 
 /// The folded name of the node that an alias check names.

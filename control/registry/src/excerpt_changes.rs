@@ -11,7 +11,7 @@ use callboard_proto::{Check, CheckId, Index, Instance, InstanceId, NodeName};
 use serde::{Deserialize, Serialize};
 use twox_hash::XxHash3_64;
 
-use crate::excerpt::{Excerpt, followed_node};
+use crate::excerpt::{Excerpt, check_for_agent, followed_node};
 use crate::state::Registry;
 use crate::table::ServiceRow;
 
@@ -89,7 +89,7 @@ impl Registry {
             let is_own = name == own;
             for row in self.checks_by_instance(&name) {
                 if is_news(check_hash(row), row.created, row.modified) {
-                    changes.checks.push(row.clone());
+                    changes.checks.push(check_for_agent(row, &own));
                 }
                 if is_own {
                     open.extend(followed_node(row).filter(|node| nodes.insert(node.clone())));
