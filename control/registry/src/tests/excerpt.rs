@@ -1,6 +1,8 @@
 //! The part of the registry that a client agent receives.
 
 use callboard_proto::acl::rows::SecretHash;
+use callboard_proto::api::check::CheckRequest;
+use callboard_proto::api::decode::{Unknown, from_slice};
 
 use super::*;
 use crate::{AclTopic, Excerpt};
@@ -64,5 +66,25 @@ proptest! {
         if let Some(part) = part.with_excerpt_changes(changes) {
             prop_assert_eq!(part.excerpt(&own, &SECRETS), restored.excerpt(&own, &SECRETS));
         }
+    }
+}
+
+#[test]
+fn an_agent_gets_no_probes_of_a_node_that_it_follows() {
+    let (mut registry, own, other) = (Registry::default(), node_name(0), node_name(1));
+    let alias = format!(r#"{{"Name": "alias", "AliasNode": "{other}"}}"#);
+    let http = r#"{"Name": "web", "HTTP": "http://web", "Interval": "5s", "Header": {"Key": ["hidden"]}}"#;
+    for (name, request) in [(own.clone(), &*alias), (other.clone(), http)] {
+        let request: CheckRequest = from_slice(request.as_bytes(), Unknown::Ignore).unwrap();
+        let checks = vec![request.validate(&name, InstanceId::none(), Some("c"), None).unwrap()];
+        let (node, node_update) = (Node { name, ..Node::default() }, NodeUpdate::Ensure);
+        let registration = Registration { node, node_update, instance: None, checks, checks_replace: false };
+        apply(&mut registry, Command::Register(Box::new(registration)));
+    }
+    let (changes, _) = registry.excerpt_changes(&own, &[], Registry::default().excerpt_version());
+    for part in [registry.excerpt(&own, &[]).into(), Registry::default().with_excerpt_changes(changes).unwrap()] {
+        let has_probe =
+            |node| Registry::checks_on(&part, node).map(|check| check.definition.is_some()).collect::<Vec<_>>();
+        assert_eq!([has_probe(&own), has_probe(&other)], [[true], [false]]);
     }
 }
