@@ -35,7 +35,7 @@ keys! {
         pub(super) node_meta: BTreeMap<String, String>,
         /// The name of the datacenter, the same on all nodes. Default: `"dc1"`.
         pub(super) datacenter: Option<String>,
-        /// The datacenter whose policies, global tokens, config entries and roots this one replicates, until a promotion. Default: `datacenter`.
+        /// The datacenter whose policies, global tokens, config entries and roots this one replicates, until a promotion. Default: as `datacenter`.
         pub(super) primary_datacenter: Option<String>,
         /// The domain of DNS names. Default: `"consul"`.
         pub(super) domain: Option<String>,

@@ -235,7 +235,7 @@ keys! {
         pub(super) server: Option<i64>,
         /// Gossip. Default: `8301`.
         pub(super) serf_lan: Option<i64>,
-        /// Links from other datacenters, on servers; TCP only. Default: `8302`.
+        /// Links from other datacenters, on servers; TCP only. Default: `8302`, but closed on a server that has run without links.
         pub(super) serf_wan: Option<i64>,
         /// The first port for a `sidecar_service` that names none. Default: `21000`.
         pub(super) sidecar_min_port: Option<i64>,

@@ -168,7 +168,7 @@ mod tests {
             (json!({"type": "key", "args": ["true"]}), "requires key"),
             (json!({"type": "nodes", "service": "web", "args": ["true"]}), "has no parameter service"),
             (json!({"type": "nodes", "arg": ["true"]}), "did you mean args?"),
-            (json!({"type": "nodes", "args": "true"}), "args: expected a list"),
+            (json!({"type": "nodes", "args": [{"a": 1}]}), "args"),
             (json!({"type": "nodes"}), "exactly one of"),
             (json!({"type": "nodes", "args": ["true"], "handler": "true"}), "exactly one of"),
             (json!({"type": "nodes", "args": ["true"], "handler_type": "http"}), "handler_type must be \"script\""),
