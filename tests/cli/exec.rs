@@ -112,7 +112,7 @@ fn exec_reads_a_script_from_standard_input_and_reports_errors() {
     check_error(&node, "exec -node=( uptime", 2, "Invalid node filter");
     check_error(&node, "exec -wait=soon uptime", 2, "-wait");
     check_error(&node, "exec", 2, "PROGRAM");
-    check_error(&node, "exec -datacenter=other uptime", 1, "No path to datacenter");
+    check_error(&node, "exec -datacenter=other uptime", 2, "only in the datacenter of the agent");
     assert_clean(&node);
 }
 

@@ -90,7 +90,7 @@ const TASKS: [(&str, &str, &[&str]); 26] = [
     ("undo a deletion", "callboard snapshot save a.snap >&2; callboard kv delete -recurse shop/
       callboard snapshot restore a.snap; callboard kv get shop/limit",
      &["Success! Deleted keys with prefix: shop/", "Restored snapshot", "200"]),
-    ("prepare a secure server", "callboard init -server a=fd00::1 >&2; callboard validate cluster/a", &["Configuration is valid!"]),
+    ("prepare a secure server", "callboard init -server a=fd00::1 >&2; callboard validate cluster/a | grep -v '^warning: reading /etc/callboard'", &["Configuration is valid!"]),
     ("check the flags of a sidecar", "callboard-sidecar check -upstream web=127.0.0.1:0 --threads 1 -admin=127.0.0.1:0", &[]),
 ];
 

@@ -204,6 +204,8 @@ pub(crate) const MAINTENANCE: &[Parameter] = &[
 pub(crate) const NOTE: &[Parameter] = &[parameter("note", "The check output to store", Value::Text)];
 pub(crate) const MEMBERS: &[Parameter] = &[parameter("wan", "List the members of the wide-area pool", Value::Bool)];
 
+pub(crate) const WAN: &[Parameter] = &[parameter("wan", "The node is a server of another datacenter", Value::Bool)];
+
 pub(crate) const PEER: &[Parameter] = &[
     parameter("id", "The id of the server", Value::Text),
     parameter("address", "The address of the server, as host:port", Value::Text),

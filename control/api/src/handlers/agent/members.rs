@@ -29,6 +29,7 @@ pub(crate) const ROUTES: &[Route] = &[
         path: "/v1/agent/join/",
         operations: &[put("Join the cluster of another node", |call| Box::pin(join(call)))
             .of("address")
+            .with(&[WAN])
             .accepts(Body::Empty)
             .local()
             .returns(Body::Empty)],
@@ -44,6 +45,7 @@ pub(crate) const ROUTES: &[Route] = &[
         path: "/v1/agent/force-leave/",
         operations: &[put("Remove a failed member from the cluster", |call| Box::pin(force_leave(call)))
             .of("node")
+            .with(&[WAN])
             .accepts(Body::Empty)
             .local()
             .returns(Body::Empty)],
