@@ -1,4 +1,5 @@
 //! What operators see of several datacenters, and the commands that change them.
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::path::Path;
 

@@ -1,5 +1,6 @@
 //! Envoy, grpcio, the SDK and the sidecar call another datacenter: at a client agent, with access control and with
 //! translated addresses.
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::io::Write as _;
 use std::process::Command;
