@@ -84,6 +84,8 @@ impl Replication {
                 *self.status.lock() = ReplicationStatus { last_success: Some(now), failure: None };
                 Some(pause)
             }
+            // This datacenter was promoted while it waited.
+            Err(_) if !self.is_secondary() => Some(Duration::ZERO),
             Err(reason) => {
                 if status.failure.as_ref().is_none_or(|(_, earlier)| *earlier != reason) {
                     warn!(primary = %self.links.primary(), reason, "global entries are not replicated; retrying");
