@@ -101,7 +101,7 @@ fn connections_outlive_a_rolling_restart_of_the_servers() {
         wait::until_true("a write", LONG, || {
             [server.http, agent.http].iter().all(|http| http.put("/v1/kv/restarted", "").status == 200)
         });
-        calls.deny_other(&agent.http, &format!("after-{}", server.name));
+        calls.deny_other(&agent.http, &format!("after_{}", server.name));
         calls.assert_untouched();
     }
 }

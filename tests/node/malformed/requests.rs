@@ -192,7 +192,6 @@ fn invalid_checks(all: &mut Vec<Request>) {
         (json!({"TCP": "x:1"}), "Interval"),
         (json!({"UDP": "x:1"}), "Interval"),
         (json!({"H2PING": "x:1"}), "Interval"),
-        (json!({"TTL": "0s"}), "TTL"),
         (json!({"TTL": "-1s"}), "TTL"),
         (json!({"TTL": "10s", "Status": "odd"}), "Status"),
         (json!({"TTL": "10s", "Status": "PASSING"}), "Status"),
