@@ -86,6 +86,7 @@ async fn over_link(call: &mut Call<'_>, datacenter: &str, head: http::request::B
         .header(TOKEN, api.acl.token_of(call.token.as_ref()).reveal().as_bytes())
         .header(ASKED_NODE, call.asked_node().as_str().as_bytes())
         .header(ACCEPT, if call.accept_text { "text/plain" } else { "*/*" })
+        .header(http::header::USER_AGENT, if call.is_go_client { crate::request::GO_CLIENT } else { "" })
         .body(())
         .map_err(|error| Failure::BadRequest(format!("the request cannot be forwarded: {error}")))?;
     if call.route != SNAPSHOT {
