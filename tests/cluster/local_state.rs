@@ -53,10 +53,9 @@ const OUTAGE: Duration = Duration::from_secs(6);
 /// Three servers, which start again at the same addresses.
 fn servers(dir: &Path) -> Vec<Member> {
     let flags = ["-server", "-bootstrap-expect", "3"];
-    let mut servers: Vec<Member> = ["s1", "s2", "s3"].map(|name| Member::start(name, dir, &flags)).into();
+    let mut servers: Vec<Member> = ["s1", "s2", "s3"].map(|name| Member::on_fixed_ports(name, dir, &flags)).into();
     servers[1].join(&servers[0]);
     servers[2].join(&servers[0]);
-    servers.iter_mut().for_each(Member::keep_ports);
     servers.iter().for_each(wait_for_leader);
     servers
 }
@@ -85,8 +84,7 @@ fn services_of_a_host_survive_whatever_happens_to_agent_and_servers() {
     };
     let settings = json!({"services": (1..=5).map(defined).collect::<Vec<_>>()}).to_string();
     let mut host = Member::configured("host", dir.path(), &[], &settings);
-    let mut other = Member::start("other", dir.path(), &[]);
-    other.keep_ports();
+    let mut other = Member::on_fixed_ports("other", dir.path(), &[]);
     host.join(&servers[0]);
     other.join(&servers[1]);
     wait_for_leader(&other);

@@ -260,8 +260,7 @@ async fn other_rows_at_the_same_index_are_noticed() {
 /// A server that hangs keeps its connections open; its followers change to another one.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_hung_server_is_left() {
-    let free = std::net::TcpListener::bind("127.0.0.1:0").and_then(|socket| socket.local_addr());
-    let second = free.expect("a port is free").port();
+    let second = callboard_tests::port::free_port();
     let first = Node::dev();
     register(&first.http, "web-1", 1);
     let servers = Client::builder().server(first.http.address.to_string()).server(format!("127.0.0.1:{second}"));

@@ -41,6 +41,17 @@ impl Member {
         Member::configured(name, dir, flags, r#"{"ui_config": {"enabled": true}}"#)
     }
 
+    /// The same on ports that the system gives to no other socket while the member is stopped.
+    #[must_use]
+    pub fn on_fixed_ports(name: &str, dir: &Path, flags: &[&str]) -> Member {
+        let [http, rpc, gossip] = [(); 3].map(|()| crate::port::free_port().to_string());
+        Member::start(
+            name,
+            dir,
+            &[&["-http-port", &http, "-server-port", &rpc, "-serf-lan-port", &gossip], flags].concat(),
+        )
+    }
+
     /// The same with another configuration.
     #[must_use]
     pub fn configured(name: &str, dir: &Path, flags: &[&str], settings: &str) -> Member {

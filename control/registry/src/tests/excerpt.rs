@@ -71,7 +71,7 @@ proptest! {
 
 #[test]
 fn an_agent_gets_no_probes_of_a_node_that_it_follows() {
-    let (mut registry, own, other) = (Registry::default(), node_name(0), node_name(1));
+    let (mut registry, own, other) = (Registry::default(), node_name(0), node_name(2));
     let alias = format!(r#"{{"Name": "alias", "AliasNode": "{other}"}}"#);
     let http = r#"{"Name": "web", "HTTP": "http://web", "Interval": "5s", "Header": {"Key": ["hidden"]}}"#;
     for (name, request) in [(own.clone(), &*alias), (other.clone(), http)] {
