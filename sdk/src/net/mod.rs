@@ -49,7 +49,9 @@ pub(crate) use tasks::Tasks;
 #[cfg(feature = "tls")]
 pub use tls::Tls;
 #[cfg(feature = "tls")]
-pub(crate) use tls::{signature_methods, versions};
+pub(crate) use tls::signature_methods;
+#[cfg(feature = "check")]
+pub(crate) use tls::versions;
 pub use tls_options::TlsOptions;
 pub use upgraded::UpgradedStream;
 pub(crate) use upload::Upload;
