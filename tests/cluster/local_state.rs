@@ -53,7 +53,7 @@ const OUTAGE: Duration = Duration::from_secs(6);
 /// Three servers, which start again at the same addresses.
 fn servers(dir: &Path) -> Vec<Member> {
     let flags = ["-server", "-bootstrap-expect", "3"];
-    let mut servers: Vec<Member> = ["s1", "s2", "s3"].map(|name| Member::on_fixed_ports(name, dir, &flags)).into();
+    let servers: Vec<Member> = ["s1", "s2", "s3"].map(|name| Member::on_fixed_ports(name, dir, &flags)).into();
     servers[1].join(&servers[0]);
     servers[2].join(&servers[0]);
     servers.iter().for_each(wait_for_leader);
@@ -84,7 +84,7 @@ fn services_of_a_host_survive_whatever_happens_to_agent_and_servers() {
     };
     let settings = json!({"services": (1..=5).map(defined).collect::<Vec<_>>()}).to_string();
     let mut host = Member::configured("host", dir.path(), &[], &settings);
-    let mut other = Member::on_fixed_ports("other", dir.path(), &[]);
+    let other = Member::on_fixed_ports("other", dir.path(), &[]);
     host.join(&servers[0]);
     other.join(&servers[1]);
     wait_for_leader(&other);
