@@ -157,7 +157,7 @@ fn filled(settings: &str, folder: &Path, node: &Http) -> PathBuf {
     path
 }
 
-/// Sends the requests of Prometheus's Consul discovery (API contract, 25.1) and writes the result to a file of targets
+/// Sends the requests of Prometheus's Consul discovery and writes the result to a file of targets
 /// with the same labels, for builds without it. Like Prometheus, it ignores a response with a known index.
 struct StandIn {
     ended: Arc<AtomicBool>,

@@ -1,7 +1,7 @@
 """Runs a case for each public method of a client package.
 
 The methods are found by inspecting the client: a method without a case fails, and so does a case that does not call its
-method. A refused case refers to the section of the API contract that requires the refusal, and must be refused exactly so.
+method. A refused case states the reason, and must be refused exactly so.
 Prints a line for each method and for each request of its case. Used by py_consul.py and python_consul.py.
 """
 
@@ -20,7 +20,7 @@ PATIENCE = 20
 
 
 def case(path, refused=None):
-    """Registers the case of a method. `refused` is (exception, HTTP status, section of the API contract)."""
+    """Registers the case of a method. `refused` is (exception, HTTP status, reason)."""
 
     def keep(function):
         assert path not in CASES, f"{path} has two cases"
@@ -128,7 +128,7 @@ class Trial:
                 continue
             for operation in sorted(self.asked):
                 print(f"asked: {path} {operation}", flush=True)
-            result = f"refused with {refused[1]}, the contract's {refused[2]}" if refused else "passed"
+            result = f"refused with {refused[1]}: {refused[2]}" if refused else "passed"
             print(f"method: {path} {result}", flush=True)
         for path in self.paths:
             if path not in CASES:

@@ -1,6 +1,5 @@
 //! Every method of the two Python packages for Consul. The scripts beside this file contain a case for each; they find
-//! the methods by inspecting the package, so a method without a case fails. A refused case refers to the section of the
-//! API contract that requires the refusal.
+//! the methods by inspecting the package, so a method without a case fails. A refused case states the reason.
 #![allow(clippy::print_stdout, reason = "the suite prints figures")]
 
 use std::path::Path;

@@ -259,7 +259,7 @@ fn dig_finds_every_form_of_a_name() {
         client.did(&format!("`{}`", question.join(" ")));
     }
     client
-        .did("absent names, absent record types, foreign domains and zone transfers have the response codes of the API contract");
+        .did("absent names, absent record types, foreign domains and zone transfers have the expected response codes");
     client.hold();
 }
 

@@ -1,6 +1,5 @@
 // Runs a case for each public method of the npm package `consul`. The methods are found by inspecting the client: a
-// method without a case fails, and so does a case that does not call its method. A refused case refers to the section
-// of the API contract.
+// method without a case fails, and so does a case that does not call its method.
 //
 // Usage: node node_methods.mjs <folder of node_modules> '<json>' with http and other things that the cases say
 
@@ -408,7 +407,7 @@ const cases = {
   async "acl.replication"() {
     assert.equal((await a.acl.replication()).Enabled, false);
   },
-  // Removed from the API (API contract, 21).
+  // Removed from the API.
   "acl.legacy.create": () => refused(c.acl.legacy.create({ name: "x" }), 404),
   "acl.legacy.update": () => refused(c.acl.legacy.update({ id: "x" }), 404),
   "acl.legacy.destroy": () => refused(c.acl.legacy.destroy("x"), 404),

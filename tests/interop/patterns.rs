@@ -1,4 +1,4 @@
-//! The request patterns of consul-template and Fabio (API contract, 25.3 and 25.4). Both react to every response: an
+//! The request patterns of consul-template and Fabio. Both react to every response: an
 //! unchanged index is ignored, an index that changes without a reason causes a full rebuild, and one that changes
 //! continuously causes a busy loop. The tests count the responses.
 #![allow(clippy::print_stdout, reason = "the suite prints figures")]

@@ -89,7 +89,7 @@ def _(c, a):
     assert c.agent.check.deregister("beat")
 
 
-@case("Check.docker", refused=(BadRequest, 400, "7.1: Script is unknown"))
+@case("Check.docker", refused=(BadRequest, 400, "Script is unknown"))
 def _(c, a):
     c.agent.check.register("contained", check=consul.Check.docker("id", "/bin/sh", "/bin/true", "10s"))
 

@@ -277,7 +277,7 @@ def _(c, a):
 
 
 # The package sends PUT requests.
-@case("agent.connect.authorize", refused=(ClientError, 405, "2.1: /v1/agent/connect/authorize takes POST"))
+@case("agent.connect.authorize", refused=(ClientError, 405, "/v1/agent/connect/authorize takes POST"))
 def _(c, a):
     c.agent.connect.authorize("db", "spiffe://x/ns/default/dc/dc1/svc/web", "1")
 

@@ -1,7 +1,7 @@
 """Every method of python-consul 1.1.0, an old package that is still widely used, against a control node.
 
 Usage: python python_consul.py '<json>' with the port http. The API no longer has the package's ACL methods nor the form of
-two other requests; these are refused, with the section of the API contract.
+two other requests; these are refused, with the reason.
 """
 
 import base64
@@ -69,7 +69,7 @@ def _(c):
     assert c.agent.check.deregister("beat")
 
 
-@case("Check.docker", refused=(BadRequest, 400, "7.1: Script is unknown"))
+@case("Check.docker", refused=(BadRequest, 400, "Script is unknown"))
 def _(c):
     c.agent.check.register("contained", consul.Check.docker("id", "/bin/sh", "/bin/true", "10s"))
 
@@ -149,12 +149,12 @@ def _(c):
 
 
 # The package sends GET requests, but the API has required PUT since version 1.0.
-@case("agent.join", refused=(ClientError, 405, "2.1: /v1/agent/join/ takes PUT"))
+@case("agent.join", refused=(ClientError, 405, "/v1/agent/join/ takes PUT"))
 def _(c):
     c.agent.join("127.0.0.1")
 
 
-@case("agent.force_leave", refused=(ClientError, 405, "2.1: /v1/agent/force-leave/ takes PUT"))
+@case("agent.force_leave", refused=(ClientError, 405, "/v1/agent/force-leave/ takes PUT"))
 def _(c):
     c.agent.force_leave("n2")
 
@@ -438,7 +438,7 @@ def _(c):
 
 
 # After a 404, the package reads the index header, which the response for an unknown path does not have.
-REMOVED = (KeyError, 404, "25.7: removed from the API")
+REMOVED = (KeyError, 404, "removed from the API")
 
 
 @case("acl.list", refused=REMOVED)

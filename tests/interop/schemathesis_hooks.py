@@ -1,8 +1,7 @@
 """What schemathesis must know about the API beyond its description.
 
 A status of 500 is not always a server error: Consul uses it for requests that do not fit the present state, with texts
-that its clients check. These texts are listed here with the section of the API contract; any other response of 500 or
-above fails the run.
+that its clients check. These texts are listed here; any other response of 500 or above fails the run.
 """
 
 import atexit
@@ -26,46 +25,46 @@ STATUSES = collections.Counter()
 TURNS = itertools.cycle([None, TOKEN, TOKEN, TOKEN, WRONG, TOKEN, TOKEN, TOKEN])
 
 REFUSALS = [
-    # (start of the text, section of the API contract)
-    (r"No path to datacenter$", "2.2"),
-    (r"Must provide node$", "9.1"),
-    (r"Must provide address if SkipNodeUpdate is not set$", "9.1"),
-    (r"Must provide service name with ID", "9.1"),
-    (r"Invalid service address", "9.1"),
-    (r"Bad node ID", "9.1"),
-    (r"Missing service registration$", "9.1"),
-    (r"Missing node registration$", "12.1"),
-    (r"check node ", "9.1"),
-    (r"failed inserting node: ", "9.1"),
-    (r"Invalid Session TTL|Session TTL '", "12.1"),
-    (r"Invalid Behavior setting", "12.1"),
-    (r"Missing check '|Check '", "12.1"),
-    (r"invalid session |missing session$", "11.2"),
-    (r"CheckID \".*\" does not have associated TTL", "6.12"),
-    (r"user event exceeds configured limit", "14"),
-    (r"Cannot provide tag filter without service filter", "14"),
-    (r"Invalid (node|service|tag) filter: ", "14"),
-    (r"invalid config entry kind: ", "19"),
-    (r"Name is required$", "19"),
-    (r"invalid name \(", "19"),
-    (r"no splits configured$", "19"),
-    (r"(discovery chain|service-intentions) \".*\" (uses|asks for|is split|is redirected|has Permissions)", "19"),
-    (r"service \".*\" has an external SNI set; ", "19"),
-    (r"\d+/\d+ nodes reported failure: ", "17"),
-    (r"the archive ", "16"),
-    (r"Must provide a Service name to query|query name |Bad (DNS TTL|Name|Service|Near|NearestN|Peer|Template)\b", "15"),
+    # The start of each text.
+    r"No path to datacenter$",
+    r"Must provide node$",
+    r"Must provide address if SkipNodeUpdate is not set$",
+    r"Must provide service name with ID",
+    r"Invalid service address",
+    r"Bad node ID",
+    r"Missing service registration$",
+    r"Missing node registration$",
+    r"check node ",
+    r"failed inserting node: ",
+    r"Invalid Session TTL|Session TTL '",
+    r"Invalid Behavior setting",
+    r"Missing check '|Check '",
+    r"invalid session |missing session$",
+    r"CheckID \".*\" does not have associated TTL",
+    r"user event exceeds configured limit",
+    r"Cannot provide tag filter without service filter",
+    r"Invalid (node|service|tag) filter: ",
+    r"invalid config entry kind: ",
+    r"Name is required$",
+    r"invalid name \(",
+    r"no splits configured$",
+    r"(discovery chain|service-intentions) \".*\" (uses|asks for|is split|is redirected|has Permissions)",
+    r"service \".*\" has an external SNI set; ",
+    r"\d+/\d+ nodes reported failure: ",
+    r"the archive ",
+    r"Must provide a Service name to query|query name |Bad (DNS TTL|Name|Service|Near|NearestN|Peer|Template)\b",
     # ACLs: Consul's refusals were recorded for an invalid name, a name in use, invalid rules, an invalid id, a dangling
     # link, and the deletion of a built-in object. The other objects are refused in the same way.
-    (r"Invalid (Policy|Role|Token|Auth Method|AuthMethod|Binding Rule|BindingRule): ", "18.3"),
-    (r"Invalid (Token (AccessorID|SecretID)|policy ID|role ID|binding rule ID)\b.*: ", "18.3"),
-    (r"No such ACL (policy|role|auth method|binding rule|templated policy) with ", "18.3"),
-    (r"Delete operation not permitted on the anonymous token$", "18.3"),
-    (r"\w+ operation on the builtin [\w/-]+ policy is not permitted$", "18.3"),
-    (r"Changing (a token's|an auth method's|the Rules of the builtin) ", "18.3"),
-    (r"(Service|Node) identity \".*\" (has an invalid name|is missing the datacenter field)", "18.3"),
-    (r"Invalid rules: |Invalid [a-z_]+ (policy: |rule( on .*)?: )", "18.4"),
+    r"Invalid (Policy|Role|Token|Auth Method|AuthMethod|Binding Rule|BindingRule): ",
+    r"Invalid (Token (AccessorID|SecretID)|policy ID|role ID|binding rule ID)\b.*: ",
+    r"No such ACL (policy|role|auth method|binding rule|templated policy) with ",
+    r"Delete operation not permitted on the anonymous token$",
+    r"\w+ operation on the builtin [\w/-]+ policy is not permitted$",
+    r"Changing (a token's|an auth method's|the Rules of the builtin) ",
+    r"(Service|Node) identity \".*\" (has an invalid name|is missing the datacenter field)",
+    r"Invalid rules: |Invalid [a-z_]+ (policy: |rule( on .*)?: )",
     # Config entries: the position, the field, and the requirement.
-    (r"([\w.\[\]]+: )?[A-Za-z][\w. ]+ must (be|have|not contain) ", "19"),
+    r"([\w.\[\]]+: )?[A-Za-z][\w. ]+ must (be|have|not contain) ",
 ]
 
 
@@ -78,7 +77,7 @@ def before_call(ctx, case, kwargs):
         case.query["wait"] = "10ms"
 
 
-# The status of the response is the health of the service; 503 means critical (API contract, 6.13).
+# The status of the response is the health of the service; 503 means critical.
 HEALTH = "/v1/agent/health/service/"
 
 
@@ -104,11 +103,11 @@ def tell():
 
 @schemathesis.check
 def no_failure_of_the_server(ctx, response, case):
-    """A response of 500 must be a refusal of the API contract, and a higher status is allowed for critical services only."""
+    """A response of 500 must be a listed refusal, and a higher status is allowed for critical services only."""
     if response.status_code < 500:
         return
     if response.status_code == 503 and case.path.startswith(HEALTH):
         return
     text = response.text
-    refused = response.status_code == 500 and any(re.match(words, text) for words, _ in REFUSALS)
+    refused = response.status_code == 500 and any(re.match(words, text) for words in REFUSALS)
     assert refused, f"{response.status_code}: {text[:300]}"

@@ -134,7 +134,7 @@ fn the_pages_cover_every_operation() {
         ],
     )
     .about(
-        "The numbers of equal and different responses are those of `http.md` and `acl.md`; the API contract requires each \
+        "The numbers of equal and different responses are those of `http.md` and `acl.md`, which give the reason for each \
          difference.",
     );
     let mut wrong = Vec::new();

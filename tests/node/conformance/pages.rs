@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use callboard_tests::binaries::workspace;
 use callboard_tests::conformance::written;
 
-/// Number of test vectors in the API contract.
+/// Number of test vectors.
 const VECTORS: u8 = 50;
 
 /// The names of the pages, without the README.
@@ -59,5 +59,5 @@ fn collect(folder: &Path, sources: &mut Vec<PathBuf>) {
 fn the_page_has_every_test_vector() {
     let numbers = written("vectors").into_values().flatten().map(|row| row[0].parse().expect("a number"));
     let numbers: BTreeSet<u8> = numbers.collect();
-    assert_eq!(numbers, (1..=VECTORS).collect(), "numbers on the page, and numbers in the contract");
+    assert_eq!(numbers, (1..=VECTORS).collect(), "numbers on the page, and numbers of the vectors");
 }

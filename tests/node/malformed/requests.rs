@@ -205,7 +205,7 @@ fn invalid_checks(all: &mut Vec<Request>) {
     for (check, names) in cases {
         let mut named = check.clone();
         named["Name"] = json!("c");
-        // This endpoint has its own text for an invalid Status (API contract, 6.10).
+        // This endpoint has its own text for an invalid Status.
         all.push(invalid("PUT", CHECK, named.to_string(), names));
         if check.as_object().is_some_and(|fields| !fields.is_empty()) {
             all.push(invalid("PUT", SERVICE, json!({"Name": "a", "Check": check}).to_string(), names));

@@ -11,12 +11,12 @@ use crate::wire::table::Row;
 
 const RECORDING: &str = include_str!("data/dns.txt");
 
-/// Intended differences: the query, and the section of the contract that requires the difference.
+/// Intended differences: the query, and the reason for the difference.
 const INTENDED: &[(&str, &str)] = &[
-    ("web.service.consul TXT", "23.6: no data for this type: empty answer with SOA"),
-    ("n1.node.consul AAAA", "23.6: no data for this type: empty answer with SOA"),
-    ("zz.addr.consul", "23.6: an invalid name in the domain is NXDOMAIN with SOA"),
-    ("9.9.9.9.in-addr.arpa PTR", "23.4: an unknown address is NXDOMAIN"),
+    ("web.service.consul TXT", "no data for this type: empty answer with SOA"),
+    ("n1.node.consul AAAA", "no data for this type: empty answer with SOA"),
+    ("zz.addr.consul", "an invalid name in the domain is NXDOMAIN with SOA"),
+    ("9.9.9.9.in-addr.arpa PTR", "an unknown address is NXDOMAIN"),
 ];
 
 /// A query with its response code and sections.
@@ -38,11 +38,11 @@ pub(crate) fn ask_all(dns: Dns) -> (Vec<Row>, Vec<String>) {
         });
         if same(&ours.sections) {
         } else if same(&without_version) {
-            explained.insert("1: the node's Meta has consul-version");
+            explained.insert("the node's Meta has consul-version");
         } else {
             match INTENDED.iter().find(|(query, _)| *query == recorded.query) {
-                Some((_, contract)) => {
-                    explained.insert(*contract);
+                Some((_, reason)) => {
+                    explained.insert(*reason);
                 }
                 None => unexplained.push(format!(
                     "{}\n  recorded {} {:?}\n  ours {} {:?}",

@@ -98,12 +98,12 @@ pub(crate) fn play(recording: &str, http: Http, listed: Vec<Difference>) -> Repl
                 Some(())
             });
         }
-        let mut sections = BTreeSet::new();
+        let mut reasons = BTreeSet::new();
         for (place, what) in found {
             match explained(&place) {
                 Some(at) => {
                     used.insert(at);
-                    sections.insert(listed[at].contract);
+                    reasons.insert(listed[at].reason);
                 }
                 None => unexplained
                     .push(format!("{request} {} {body}\n    {place}: {what}", recorded_token.unwrap_or_default())),
@@ -113,7 +113,7 @@ pub(crate) fn play(recording: &str, http: Http, listed: Vec<Difference>) -> Repl
         rows.push(Row {
             endpoint: format!("{method} {}", description::template(&paths, path).unwrap_or("unknown path")),
             request: describe(path, recorded_token, status),
-            explained: sections,
+            explained: reasons,
         });
     }
     let unused =
@@ -210,7 +210,7 @@ fn normalized(path: &str, value: &Value) -> Value {
         // Figures of the machine: only names and types are compared.
         path if path.starts_with("/v1/agent/host") => types(value),
         path if path.starts_with("/v1/operator/") => servers(value),
-        // Later versions add the partition to ids (contract, 20.3).
+        // Later versions add the partition to ids.
         path if path.starts_with("/v1/discovery-chain/") => {
             let text = (1..=3).fold(value.to_string(), |text, n| {
                 text.replace(&format!(".default.default.dc{n}\""), &format!(".default.dc{n}\""))

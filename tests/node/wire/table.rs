@@ -11,7 +11,7 @@ pub(crate) struct Row {
     pub(crate) endpoint: String,
     /// The query parameters, the token and the recorded status.
     pub(crate) request: String,
-    /// The sections of the contract that require the differences; empty for an equal response.
+    /// The reasons for the differences; empty for an equal response.
     pub(crate) explained: BTreeSet<&'static str>,
 }
 
@@ -36,7 +36,7 @@ pub(crate) fn write(page: &'static str, title: &str, rows: &[Row]) {
     }
     let equal = rows.iter().filter(|row| row.explained.is_empty()).count();
     let about = format!(
-        "{} responses compared with the recording: {equal} equal, {} different as the contract requires, 0 unexplained.",
+        "{} responses compared with the recording: {equal} equal, {} different for a stated reason, 0 unexplained.",
         rows.len(),
         rows.len() - equal
     );

@@ -1,4 +1,4 @@
-//! The numbered test vectors of the API contract.
+//! Numbered test vectors: requests with the responses that Consul's clients expect.
 //!
 //! Vectors that consist of one request and its response are in a table; the others have a test of their own. Each test
 //! writes its section of the conformance page.
