@@ -24,7 +24,6 @@ pub mod server;
 pub mod snapshot;
 
 pub use callboard_api::console;
-#[doc = include_str!("../docs/access-control.md")]
 #[doc(inline)]
 pub use callboard_cluster::acl;
 pub use callboard_cluster::{identity, tls, watch};

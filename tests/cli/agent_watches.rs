@@ -128,7 +128,7 @@ fn a_running_handler_ends_with_the_agent() {
 
 #[test]
 fn the_example_of_the_manual_is_valid() {
-    let page = fs::read_to_string(workspace().join("control/docs/watches.md")).expect("the page exists");
+    let page = fs::read_to_string(workspace().join("control/docs/discovery.md")).expect("the page exists");
     let example = page.split("```").find_map(|block| block.strip_prefix("hcl")).expect("the page has an example");
     let folder = tempfile::tempdir().expect("a temporary directory can be made");
     let config = format!("data_dir = \"data\"\nbind_addr = \"127.0.0.1\"\n{example}");

@@ -1,6 +1,6 @@
 //! Control nodes with access control and the default policy `deny`, for programs that send a token.
 //!
-//! Each program has the smallest policy that it needs. `control/docs/policies.md` lists the policies of this file.
+//! Each program has the smallest policy that it needs. `control/docs/security.md` lists the policies of this file.
 
 use std::path::Path;
 
@@ -81,9 +81,10 @@ pub(crate) fn restarted(node: Node) -> Node {
 
 #[test]
 fn the_policies_are_documented() {
-    let page = std::fs::read_to_string(workspace().join("control/docs/policies.md")).expect("the page exists");
-    let rows = page.lines().filter(|line| line.starts_with("| ")).skip(2);
+    let page = std::fs::read_to_string(workspace().join("control/docs/security.md")).expect("the page exists");
+    let table = page.lines().skip_while(|line| *line != "| Program | Policy |");
+    let rows = table.take_while(|line| line.starts_with("| ")).skip(2);
     let listed: Vec<&str> = rows.collect();
     let expected: Vec<String> = POLICIES.iter().map(|(program, rules)| format!("| {program} | `{rules}` |")).collect();
-    assert_eq!(listed, expected, "control/docs/policies.md should have these rows:\n{}", expected.join("\n"));
+    assert_eq!(listed, expected, "control/docs/security.md should have these rows:\n{}", expected.join("\n"));
 }

@@ -1,4 +1,4 @@
-//! Deterministic simulation of a cluster of servers: `control/docs/simulation.md`.
+//! Deterministic simulation of a cluster of servers: `control/simulator/README.md`.
 //!
 //! The nodes are the real ones from `Cluster` down, on a simulated `network`, `disk` and `system`. A `scenario` runs
 //! `clients` and `faults` against them; `invariants` are checked after every step and the `history` at the end.

@@ -34,10 +34,10 @@ keys! {
         pub soa: SoaConfig,
     }
     unneeded {
-        allow_stale: "every response comes from this node's copy of the registry",
-        max_stale: "every response comes from this node's copy of the registry",
-        use_cache: "every response comes from this node's copy of the registry",
-        cache_max_age: "every response comes from this node's copy of the registry",
+        allow_stale: "responses are reused only while no server responds",
+        max_stale: "responses are reused only while no server responds",
+        use_cache: "responses are reused only while no server responds",
+        cache_max_age: "responses are reused only while no server responds",
         prefer_namespace: "there are no namespaces",
     }
 }

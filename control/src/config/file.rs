@@ -133,7 +133,7 @@ keys! {
         pub(super) check: Vec<Value>,
         /// Several checks to register.
         pub(super) checks: Vec<Value>,
-        /// [Programs to run and URLs to call](watches.md) when something changes.
+        /// [Programs to run and URLs to call](discovery.md#watches) when something changes.
         pub(super) watches: Vec<Value>,
         /// The config entries of a new cluster.
         pub(super) config_entries: EntryKeys,
@@ -187,7 +187,7 @@ keys! {
         pub(super) acl: AclKeys,
         /// Certificates, for all interfaces or for each.
         pub(super) tls: TlsKeys,
-        /// [Certificates of client agents](node-ports.md#certificates-from-the-servers) that the servers issue.
+        /// [Certificates of client agents](security.md#certificates-from-the-servers) that the servers issue.
         pub(super) auto_encrypt: AutoEncryptKeys,
         /// An older name of `tls.defaults.ca_file`.
         pub(super) ca_file: Option<PathBuf>,
@@ -244,7 +244,7 @@ keys! {
         audit: COMMERCIAL,
         auto_config: "certificates and tokens are configured in files",
         build_date: OWN_BUILD,
-        cache: "every read is served from this node's copy of the registry",
+        cache: "responses are reused only while no server responds",
         check_deregister_interval_min: INTERNAL,
         check_reap_interval: INTERNAL,
         cloud: NO_CALL_HOME,

@@ -17,7 +17,7 @@ earlier one, and lists are appended. An unknown key is an error. Durations are s
 Types are loose: one block or string may stand for a list, numbers and booleans may be in quotes, and an empty string is an absent value.
 A size beyond its maximum, and an ignored key on which an installation may depend, are named in a warning.
 
-`callboard validate FOLDER` checks files, and the certificates that they name; a certificate that it cannot read is only a warning.
+`callboard validate DIRECTORY` checks files, and the certificates that they name; a certificate that it cannot read is only a warning.
 `callboard reload` or SIGHUP applies services, checks, watches, the log level, node metadata,
 limits and the agent's tokens; the log names changed keys that need a restart.
 ";

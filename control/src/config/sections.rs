@@ -11,7 +11,7 @@ use serde_json::Value;
 use super::schema::keys;
 
 pub(super) const RETIRED: &str = "Consul has retired it";
-const CACHE: &str = "permissions are read from this node's copy of the registry and are never cached for a time";
+const CACHE: &str = "permissions follow every change of the registry and are never cached for a time";
 
 keys! {
     pub(super) struct AclKeys {
@@ -202,7 +202,7 @@ keys! {
         read_header_timeout: "the timeout cannot be changed",
         read_timeout: "the timeout cannot be changed",
         write_timeout: "the timeout cannot be changed",
-        use_cache: "every read is served from this node's copy of the registry",
+        use_cache: "responses are reused only while no server responds",
     }
 }
 

@@ -19,7 +19,7 @@ use super::schema::{self, Unneeded, keys};
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 keys! {
-    /// An entry without its `type`. `docs/watches.md` describes the keys.
+    /// An entry without its `type`. `docs/discovery.md#watches` describes the keys.
     struct WatchKeys {
         key: Option<String>,
         prefix: Option<String>,

@@ -11,7 +11,9 @@ use callboard_tests::process::Process;
 use super::stage::{Stage, until_ends_with, until_greeted};
 
 fn block(language: &str) -> &'static str {
-    include_str!("../../../sidecar/docs/traefik.md").split("```").find_map(|part| part.strip_prefix(language)).unwrap()
+    let page = include_str!("../../../sidecar/docs/operation.md");
+    let (_, section) = page.split_once("# Traefik in front of the mesh").unwrap();
+    section.split("```").find_map(|part| part.strip_prefix(language)).unwrap()
 }
 
 #[test]

@@ -16,7 +16,7 @@ use serde_json::json;
 #[ignore = "needs python3: cargo verify"]
 fn the_documented_client_is_gone_when_it_is_killed_also_at_a_client_agent() {
     let python = needs::program("python3");
-    let page = std::fs::read_to_string(workspace().join("control/docs/presence.md")).expect("the page exists");
+    let page = std::fs::read_to_string(workspace().join("control/docs/services.md")).expect("the page exists");
     let (_, program) = page.split_once("```python\n").expect("the page has a program");
     let program = program.split("```").next().expect("a block ends");
     let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");

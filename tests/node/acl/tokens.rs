@@ -216,10 +216,10 @@ fn the_log_holds_the_secrets_that_its_page_names() {
     let query = json!({"Name": "q", "Token": "token-of-a-query", "Service": {"Service": "web"}});
     world.root("POST", "/v1/query", &query.to_string());
     world.root("GET", "/v1/connect/ca/roots", "");
-    let page = std::fs::read_to_string(workspace().join("control/docs/access-control.md")).expect("the page exists");
+    let page = std::fs::read_to_string(workspace().join("control/docs/security.md")).expect("the page exists");
     for (row, secret) in [
         ("tokens |", token.as_str()),
-        ("private key of the certificate authority |", "PRIVATE KEY"),
+        ("private key of the CA |", "PRIVATE KEY"),
         ("tokens of prepared queries ", "token-of-a-query"),
         ("values of keys", "value-of-a-key"),
     ] {

@@ -190,7 +190,7 @@ fn a_quiet_stream_tells_that_it_is_alive_and_goes_on() {
 #[ignore = "needs python3: cargo verify"]
 fn the_documented_client_follows_a_service() {
     let python = needs::program("python3");
-    let page = std::fs::read_to_string(workspace().join("control/docs/streams.md")).expect("the page exists");
+    let page = std::fs::read_to_string(workspace().join("control/docs/discovery.md")).expect("the page exists");
     let (_, program) = page.split_once("```python\n").expect("the page has a program");
     let program = program.split("```").next().expect("a block ends").replace("127.0.0.1:8500", "ADDRESS");
     let node = Node::dev();

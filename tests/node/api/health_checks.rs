@@ -9,7 +9,8 @@ use callboard_tests::wait;
 use serde_json::Value;
 
 fn page() -> String {
-    std::fs::read_to_string(workspace().join("control/docs/health-checks.md")).expect("the page exists")
+    let page = std::fs::read_to_string(workspace().join("control/docs/services.md")).expect("the page exists");
+    page.split_once("\n## Presence").expect("the section after the checks").0.to_owned()
 }
 
 #[test]
@@ -34,9 +35,12 @@ fn the_examples_register_services_that_pass() {
     let examples = page.split("```json\n").skip(1).map(|rest| rest.split("```").next().expect("a block"));
     let mut names = Vec::new();
     for example in examples {
-        let body = example.replace("8080", &backend.address.port().to_string());
-        names.push(serde_json::from_str::<Value>(&body).expect("the example is JSON")["Name"].clone());
-        assert_eq!(node.http.put("/v1/agent/service/register", body.as_bytes()).status, 200, "{body}");
+        let file = example.replace("8080", &backend.address.port().to_string());
+        let file: Value = serde_json::from_str(&file).expect("the example is JSON");
+        for service in file["services"].as_array().into_iter().flatten().chain(file.get("service")) {
+            names.push(service["Name"].clone());
+            node.http.put_json("/v1/agent/service/register", service);
+        }
     }
     assert_eq!(names, ["files", "search", "jobs"]);
     let status = |name: &str| node.http.get(&format!("/v1/health/checks/{name}")).ok().json()[0].clone();

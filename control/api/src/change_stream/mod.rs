@@ -2,7 +2,7 @@
 //! each later one is what changed.
 //!
 //! All streams with the same query and the same permissions share one [`Feed`], which finds each change once and
-//! encodes it once. A stream only remembers which of the feed's lines it has sent. `control/docs/streams.md` has the
+//! encodes it once. A stream only remembers which of the feed's lines it has sent. `control/docs/discovery.md#change-streams` has the
 //! format.
 
 mod feed;
