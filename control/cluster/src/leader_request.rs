@@ -8,7 +8,7 @@ use std::time::Instant;
 
 use callboard_proto::text::Text;
 use callboard_proto::{CheckId, NodeName};
-use callboard_registry::{Command, KvCondition, Outcome, TxnFault, TxnOp, TxnOutcome};
+use callboard_registry::{Author, Command, KvCondition, Outcome, TxnFault, TxnOp, TxnOutcome};
 
 use crate::error::Error;
 use crate::handle::Cluster;
@@ -24,7 +24,22 @@ impl Cluster {
     /// # Errors
     /// [`Error::Refused`] for an unknown session. For other errors see [`Error`].
     pub async fn acquire(&self, key: Text, value: Arc<[u8]>, flags: u64, session: Text) -> Result<bool, Error> {
-        let request = LeaderRequest::Acquire { key, value, flags, session };
+        self.acquire_by(None, key, value, flags, session).await
+    }
+
+    /// As [`Self::acquire`], with an author for the history.
+    ///
+    /// # Errors
+    /// As [`Self::acquire`].
+    pub async fn acquire_by(
+        &self,
+        author: Option<Arc<Author>>,
+        key: Text,
+        value: Arc<[u8]>,
+        flags: u64,
+        session: Text,
+    ) -> Result<bool, Error> {
+        let request = LeaderRequest::Acquire { key, value, flags, session, author };
         Ok(self.ask_leader(request).await? == LeaderResult::Confirmed(true))
     }
 
@@ -33,7 +48,15 @@ impl Cluster {
     /// # Errors
     /// See [`Error`] for whether the transaction took effect.
     pub async fn transact(&self, ops: Vec<TxnOp>) -> Result<TxnOutcome, Error> {
-        match self.ask_leader(LeaderRequest::Transact { ops }).await? {
+        self.transact_by(None, ops).await
+    }
+
+    /// As [`Self::transact`], with an author for the history.
+    ///
+    /// # Errors
+    /// As [`Self::transact`].
+    pub async fn transact_by(&self, author: Option<Arc<Author>>, ops: Vec<TxnOp>) -> Result<TxnOutcome, Error> {
+        match self.ask_leader(LeaderRequest::Transact { ops, author }).await? {
             LeaderResult::Txn(outcome) => Ok(outcome),
             _ => Err(Error::unexpected_response()),
         }
@@ -175,13 +198,13 @@ impl Cluster {
                 checks()?.checks_registered(&node, &ids);
                 LeaderResult::Done
             }
-            LeaderRequest::Acquire { key, value, flags, session } => {
-                let acquired = self.acquire_on_leader(key, value, flags, session).await?;
+            LeaderRequest::Acquire { key, value, flags, session, author } => {
+                let acquired = self.acquire_on_leader(author, key, value, flags, session).await?;
                 log_index = self.log_index().await?;
                 LeaderResult::Confirmed(acquired)
             }
-            LeaderRequest::Transact { ops } => {
-                let outcome = self.transact_on_leader(ops).await?;
+            LeaderRequest::Transact { ops, author } => {
+                let outcome = self.transact_on_leader(author, ops).await?;
                 log_index = self.log_index().await?;
                 LeaderResult::Txn(outcome)
             }
@@ -233,7 +256,7 @@ impl Cluster {
         index.map_err(|error| RequestError::OutcomeUnknown(error.to_string()))
     }
 
-    async fn transact_on_leader(&self, mut ops: Vec<TxnOp>) -> Result<TxnOutcome, Error> {
+    async fn transact_on_leader(&self, author: Option<Arc<Author>>, mut ops: Vec<TxnOp>) -> Result<TxnOutcome, Error> {
         for _ in 0..ACQUIRE_ATTEMPTS {
             // The index is read before the lock delays: the registry detects a lock that is lost in between.
             let seen = self.registry().index();
@@ -248,7 +271,7 @@ impl Cluster {
                 return Ok(Err(faults));
             }
             ops.iter_mut().for_each(|op| op.saw(seen));
-            if let Outcome::Txn(outcome) = self.propose(Command::Txn(ops.clone())).await? {
+            if let Outcome::Txn(outcome) = self.propose(Command::Txn(ops.clone()).by(author.clone())).await? {
                 return Ok(outcome);
             }
         }
@@ -257,7 +280,14 @@ impl Cluster {
         Ok(Err(locks.map(|(op, key)| TxnFault { op, what: busy(key) }).collect()))
     }
 
-    async fn acquire_on_leader(&self, key: Text, value: Arc<[u8]>, flags: u64, session: Text) -> Result<bool, Error> {
+    async fn acquire_on_leader(
+        &self,
+        author: Option<Arc<Author>>,
+        key: Text,
+        value: Arc<[u8]>,
+        flags: u64,
+        session: Text,
+    ) -> Result<bool, Error> {
         for _ in 0..ACQUIRE_ATTEMPTS {
             // The index is read before the lock delay: the registry detects a lock that is lost in between.
             let seen = self.registry().index();
@@ -265,7 +295,8 @@ impl Cluster {
                 return Ok(false);
             }
             let condition = KvCondition::Acquire { session: session.clone(), seen };
-            match self.propose(Command::KvSet { key: key.clone(), value: value.clone(), flags, condition }).await? {
+            let command = Command::KvSet { key: key.clone(), value: value.clone(), flags, condition };
+            match self.propose(command.by(author.clone())).await? {
                 Outcome::Conflict => {}
                 outcome => return Ok(outcome == Outcome::ConditionMet(true)),
             }

@@ -24,6 +24,7 @@ pub mod fuzz;
 mod gossip;
 mod handle;
 mod hanging_log;
+mod history_trim;
 pub mod identity;
 mod leader_forwarding;
 mod leader_memory;
@@ -67,6 +68,7 @@ pub use gossip::{
     Keyring, KeyringOptions, Member, MemberInfo, MemberList, MemberRole, MemberStatus, Statement, TimedBroadcast,
 };
 pub use handle::{Cluster, View};
+pub use history_trim::trim_history;
 pub use leader_memory::{CheckTimers, HeartbeatOutcome, PresenceId, SessionHolder, SessionTimers};
 pub use membership::join::retry_join;
 pub use membership::leave::ForceLeaveError;

@@ -4,14 +4,18 @@
 //! own name before the entries that contain it: an older node stops there, because its state would differ from then on.
 //! Nodes write no other entries, so any other bytes have no effect, on any node. Logs of release 0.3.0 can contain such
 //! bytes.
+//!
+//! The notes of the commands follow them, where earlier releases ignore them: the history keeps the way back open.
 
-use callboard_registry::{Command, entry_beginning, known_entry};
+use callboard_registry::{Command, Note, entry_beginning, known_entry};
 
 /// The first byte of an entry: the format version.
 const FORMAT: u8 = 3;
 /// The first bytes of an entry that only newer releases can read. The length of the release's name in one byte, the name
 /// and the content follow.
 const NEWER: &[u8] = b"\x04callboard\0";
+/// The bytes before the notes: too many for a random suffix to begin with them.
+const NOTES: &[u8] = b"\0notes\0\x01";
 /// The name of this release.
 const RELEASE: &str = env!("CARGO_PKG_VERSION");
 
@@ -31,7 +35,13 @@ pub(crate) enum Unreadable {
 
 /// Encodes a batch of commands.
 pub(crate) fn encode(batch: &[Command]) -> postcard::Result<Vec<u8>> {
-    postcard::to_io(batch, entry_beginning(batch, NEWER, FORMAT))
+    let commands: Vec<&Command> = batch.iter().map(Command::plain).collect();
+    let mut entry = postcard::to_io(&commands, entry_beginning(batch, NEWER, FORMAT))?;
+    if batch.iter().all(|command| command.note().is_none()) {
+        return Ok(entry);
+    }
+    entry.extend_from_slice(NOTES);
+    postcard::to_io(&batch.iter().map(Command::note).collect::<Vec<_>>(), entry)
 }
 
 /// Decodes a batch of commands. The result depends on the bytes and the release only.
@@ -53,10 +63,20 @@ pub(crate) fn decode_with_suffix(entry: &[u8]) -> Result<(Vec<Command>, &[u8]), 
     }
     match entry.split_first() {
         Some((&FORMAT, batch)) => {
-            postcard::take_from_bytes(batch).map_err(|error| Unreadable::Malformed(error.to_string()))
+            postcard::take_from_bytes(batch).map(with_notes).map_err(|error| Unreadable::Malformed(error.to_string()))
         }
         Some((format, _)) => Err(Unreadable::Malformed(format!("format {format} is unknown, expected {FORMAT}"))),
         None => Err(Unreadable::Malformed("it is empty".to_owned())),
+    }
+}
+
+/// Adds the notes that follow a batch. Unreadable ones count as a suffix, because earlier releases apply the batch too.
+fn with_notes((batch, rest): (Vec<Command>, &[u8])) -> (Vec<Command>, &[u8]) {
+    match rest.strip_prefix(NOTES).map(postcard::take_from_bytes::<Vec<Option<Note>>>) {
+        Some(Ok((notes, suffix))) if notes.len() == batch.len() => {
+            (batch.into_iter().zip(notes).map(|(command, note)| command.with_note(note)).collect(), suffix)
+        }
+        _ => (batch, rest),
     }
 }
 

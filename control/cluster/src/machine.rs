@@ -103,7 +103,7 @@ fn read(entry: &Committed<'_>, own: &WriteOutcomes) -> Result<Vec<Command>> {
 fn may_take_long(command: &Command) -> bool {
     use Command::{DeregisterNode, KeepAddresses, KvDeletePrefix, Restore, Txn};
     matches!(
-        command,
+        command.plain(),
         DeregisterNode { .. } | KvDeletePrefix { .. } | Restore(_) | Txn(_) | KeepAddresses(MeshWrite::Txn(_))
     )
 }

@@ -1,6 +1,7 @@
 //! Hashes the registry as of a log entry, while later entries are applied.
 //!
-//! The hash is that of the bytes of a checkpoint, which are not stored. The hashed state shares its rows with the current one.
+//! The hash is that of the bytes of a checkpoint without the history, which are not stored.
+//! The hashed state shares its rows with the current one.
 
 use std::hash::Hasher as _;
 use std::io::{self, BufWriter, Write};
@@ -53,7 +54,7 @@ impl StateHashes {
 
 fn hash(registry: &Registry) -> Result<u64, CheckpointError> {
     let mut to = BufWriter::new(Hashing(XxHash3_64::new()));
-    registry.write_to(&mut to)?;
+    registry.without_history().write_to(&mut to)?;
     to.flush()?;
     Ok(to.get_ref().0.finish())
 }

@@ -34,6 +34,12 @@ impl Registry {
             Command::Autopilot(command) => self.apply_autopilot(command, &mut change),
             Command::Decide(command) => self.decide(command, &mut change),
             Command::Replicate(command) => self.replicate(*command, &mut change),
+            Command::Noted(command, note) => {
+                let before = self.before_write(&command);
+                let outcome = self.apply(*command, change.touched);
+                self.apply_note(note, before, change.touched);
+                outcome
+            }
             Command::KeepAddresses(write) => {
                 self.mesh.defer_releases();
                 let outcome = match write {

@@ -1,7 +1,7 @@
 //! A whole registry as bytes, and back.
 //!
 //! The bytes depend on the state only: two replicas at the same index write the same bytes. Only rows are written; indexes
-//! over them are rebuilt.
+//! over them are rebuilt. The history follows the rows of any format, where earlier releases ignore it.
 
 use std::io::{Read, Write};
 use std::sync::Arc;
@@ -15,7 +15,9 @@ use imbl::OrdMap;
 use serde::ser::SerializeSeq as _;
 use serde::{Deserialize, Serialize, Serializer};
 
-use crate::command::{DECISION_COMMANDS, Hidden, QueryBody, REPLICATION_COMMANDS, SECRET_COMMANDS, value_bytes};
+use crate::command::{
+    DECISION_COMMANDS, Hidden, HistoryLimits, QueryBody, REPLICATION_COMMANDS, SECRET_COMMANDS, value_bytes,
+};
 use crate::decoder::Decoder;
 use crate::size::key_size;
 use crate::state::Registry;
@@ -34,6 +36,8 @@ const FORMAT_WITH_SECRETS: u8 = 7;
 const FORMAT_WITH_DECISIONS: u8 = 8;
 /// [`FORMAT_WITH_DECISIONS`] followed by the row of the primary datacenter. Written only if there is one.
 const FORMAT_WITH_PRIMARY: u8 = 9;
+/// The first byte of the history: its format.
+const HISTORY_FORMAT: u8 = 1;
 
 type Keys = OrdMap<KvKey, Arc<KvEntry>>;
 
@@ -263,6 +267,11 @@ impl Registry {
         if format >= FORMAT_WITH_PRIMARY {
             postcard::to_io(&self.primary, &mut to)?;
         }
+        let (limits, rows) = (self.history.limits, self.history.rows());
+        if !rows.is_empty() || limits != HistoryLimits::default() {
+            postcard::to_io(&(HISTORY_FORMAT, limits, rows.len()), &mut to)?;
+            rows.iter().try_for_each(|row| postcard::to_io(&row, &mut to).map(drop))?;
+        }
         Ok(())
     }
 
@@ -313,6 +322,13 @@ impl Registry {
         registry.decisions = decisions.into_iter().map(|row| (row.key(), row)).collect();
         if format >= FORMAT_WITH_PRIMARY {
             registry.primary = from.value()??;
+        }
+        if !from.is_at_end()? && from.value::<u8>()?? == HISTORY_FORMAT {
+            registry.history.limits = from.value()??;
+            for _ in 0..from.value::<usize>()?? {
+                let (subject, row) = from.value()??;
+                registry.restore_versions(&subject, row);
+            }
         }
         registry.verify().map_err(CheckpointError::Inconsistent)?;
         Ok(registry)

@@ -1,6 +1,6 @@
 //! Decodes postcard from a reader, so that a large state is never in memory twice.
 
-use std::io::{self, BufReader, Read};
+use std::io::{self, BufRead as _, BufReader, Read};
 
 use postcard::de_flavors::Flavor;
 use serde::de::DeserializeOwned;
@@ -23,6 +23,11 @@ impl<'r> Decoder<'r> {
     pub(crate) fn value<T: DeserializeOwned>(&mut self) -> io::Result<postcard::Result<T>> {
         let value = T::deserialize(&mut postcard::Deserializer::from_flavor(&mut *self));
         self.failure.take().map_or(Ok(value), Err)
+    }
+
+    /// Whether no bytes are left.
+    pub(crate) fn is_at_end(&mut self) -> io::Result<bool> {
+        Ok(self.from.fill_buf()?.is_empty())
     }
 
     fn failed(&mut self, error: io::Error) -> postcard::Error {

@@ -20,6 +20,7 @@ mod decoder;
 mod excerpt;
 mod excerpt_changes;
 mod global;
+mod history;
 mod invariants;
 mod kv;
 mod mesh;
@@ -43,12 +44,12 @@ mod tests;
 
 pub use checkpoint::CheckpointError;
 pub use command::{
-    ADDRESS_COMMANDS, AclCommand, AclRefusal, AutopilotCommand, AutopilotSettings, COORDINATES_MAX, CaRoot, CaSettings,
-    Command, CommercialSettings, ConnectCommand, DECISION_COMMANDS, DecisionCommand, DecisionVerb, GlobalKey,
-    GlobalRow, Hidden, KvCondition, KvVerb, MeshWrite, Missing, NEWEST_COMMANDS, NewTokens, NodeCoordinate, NodeUpdate,
-    Outcome, PIECE_MAX, Piece, PrimaryRow, Prune, QueryBody, QueryCommand, REPLICATION_COMMANDS, RESTORE_MAX,
-    ROOTS_MAX, Refusal, Registration, Replicate, RestoreCommand, RowVerb, SECRET_COMMANDS, TxnFault, TxnOp, TxnOutcome,
-    TxnRow, Write, entry_beginning, known_entry,
+    ADDRESS_COMMANDS, AclCommand, AclRefusal, Author, AutopilotCommand, AutopilotSettings, COORDINATES_MAX, CaRoot,
+    CaSettings, Command, CommercialSettings, ConnectCommand, DECISION_COMMANDS, DecisionCommand, DecisionVerb,
+    GlobalKey, GlobalRow, Hidden, HistoryLimits, KvCondition, KvVerb, MeshWrite, Missing, NEWEST_COMMANDS, NewTokens,
+    NodeCoordinate, NodeUpdate, Note, Outcome, PIECE_MAX, Piece, PrimaryRow, Prune, QueryBody, QueryCommand,
+    REPLICATION_COMMANDS, RESTORE_MAX, ROOTS_MAX, Refusal, Registration, Replicate, RestoreCommand, RowVerb,
+    SECRET_COMMANDS, Subject, TxnFault, TxnOp, TxnOutcome, TxnRow, Write, entry_beginning, known_entry,
 };
 pub use config_entry::CHAIN_KINDS;
 pub use excerpt::Excerpt;
@@ -58,5 +59,5 @@ pub use row_change::{CheckChange, RowChange};
 pub use session::SessionChange;
 pub use size::SizeMeter;
 pub use state::Registry;
-pub use table::{AutopilotRow, ConfigRow, DecisionRow, QueryRow, ServiceRow, Spool, StoredPiece};
+pub use table::{AutopilotRow, ConfigRow, Content, DecisionRow, QueryRow, ServiceRow, Spool, StoredPiece, Version};
 pub use topic::{AclTopic, ChangedTopics, Topic};

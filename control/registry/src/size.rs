@@ -90,7 +90,7 @@ impl Registry {
     /// of a lock, and what the cluster needs for itself do not count.
     #[must_use]
     pub fn grows_by(&self, command: &Command) -> bool {
-        match command {
+        match command.plain() {
             Command::KvSet { key, value, condition, .. } => self.grows_by_key(key, value, condition),
             Command::Register(registration) | Command::KeepAddresses(MeshWrite::Register(registration)) => {
                 self.grows_by_registration(registration)

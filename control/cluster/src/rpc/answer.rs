@@ -169,7 +169,7 @@ async fn answer(cluster: &Cluster, handlers: &RpcHandlers, caller: &Caller, requ
             ))
         }
         "/internal/errand" | "/internal/presence" | "/internal/session-presence" => {
-            let request: LeaderRequest = decode(&body).map_err(malformed)?;
+            let request = LeaderRequest::read(&body).map_err(malformed)?;
             if caller.role == Role::Agent && !cluster.is_for_agents(&request) {
                 return Err(servers_only("this request"));
             }

@@ -37,11 +37,11 @@ impl RpcHandlers {
     /// Checks the permissions of a client agent for a request.
     pub(super) fn permit_request(&self, agent: &Agent, request: &LeaderRequest) -> Result<(), RequestError> {
         match request {
-            LeaderRequest::Acquire { key, value, flags, .. } => {
+            LeaderRequest::Acquire { key, value, flags, author, .. } => {
                 let (key, value, condition) = (key.clone(), value.clone(), KvCondition::Always);
-                self.permit(agent, &[Command::KvSet { key, value, flags: *flags, condition }])
+                self.permit(agent, &[Command::KvSet { key, value, flags: *flags, condition }.by(author.clone())])
             }
-            LeaderRequest::Transact { ops } => self.permit(agent, &[Command::Txn(ops.clone())]),
+            LeaderRequest::Transact { ops, .. } => self.permit(agent, &[Command::Txn(ops.clone())]),
             _ => Ok(()),
         }
     }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use callboard_proto::text::Text;
 use callboard_proto::{CheckId, NodeName};
-use callboard_registry::{Refusal, TxnOp, TxnOutcome};
+use callboard_registry::{Author, Refusal, TxnOp, TxnOutcome};
 use http::{HeaderName, HeaderValue};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -102,9 +102,9 @@ pub(crate) enum ReadGuarantee {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) enum LeaderRequest {
     /// Acquires a lock, unless its delay lasts.
-    Acquire { key: Text, value: Arc<[u8]>, flags: u64, session: Text },
+    Acquire { key: Text, value: Arc<[u8]>, flags: u64, session: Text, author: Option<Arc<Author>> },
     /// Executes a transaction, unless the delay of one of its locks lasts.
-    Transact { ops: Vec<TxnOp> },
+    Transact { ops: Vec<TxnOp>, author: Option<Arc<Author>> },
     /// Restarts the TTL of a session.
     RenewSession { id: Text },
     /// Restarts the TTL of a check.
@@ -126,6 +126,14 @@ pub(crate) enum LeaderRequest {
 }
 
 impl LeaderRequest {
+    /// Decodes a request. Earlier releases send no author, which is the last field, and ignore it.
+    pub(crate) fn read(body: &[u8]) -> Result<LeaderRequest, String> {
+        decode(body).or_else(|error| match decode(&[body, &[0]].concat()) {
+            Ok(request @ (LeaderRequest::Acquire { .. } | LeaderRequest::Transact { .. })) => Ok(request),
+            _ => Err(error),
+        })
+    }
+
     /// The path of the request. A leader of an earlier release refuses an unknown path at once, but not an unknown
     /// request.
     pub(crate) fn path(&self) -> &'static str {
@@ -203,6 +211,12 @@ pub(crate) fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_request_of_an_earlier_release_has_no_author() {
+        assert_eq!(LeaderRequest::read(&[FORMAT, 1, 0]), Ok(LeaderRequest::Transact { ops: Vec::new(), author: None }));
+        assert!(LeaderRequest::read(&[FORMAT, 2]).is_err());
+    }
 
     #[test]
     fn parties_round_trip() {

@@ -40,7 +40,7 @@ pub fn known_entry<'e>(entry: &'e [u8], mark: &[u8]) -> &'e [u8] {
 
 /// The number of a command; `None` if every release reads it.
 fn number(command: &Command) -> Option<u32> {
-    match command {
+    match command.plain() {
         Command::Acl(AclCommand::WithSecrets { .. }) => Some(SECRET_COMMANDS),
         Command::Decide(_) => Some(DECISION_COMMANDS),
         Command::KeepAddresses(_) => Some(ADDRESS_COMMANDS),

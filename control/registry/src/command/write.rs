@@ -15,6 +15,7 @@ use super::coordinate::NodeCoordinate;
 use super::decision::{DecisionCommand, DecisionVerb};
 use super::kv::KvCondition;
 use super::mesh::MeshWrite;
+use super::note::{Author, Note};
 use super::query::QueryCommand;
 use super::registration::{Missing, Prune, Registration};
 use super::restore::RestoreCommand;
@@ -128,15 +129,51 @@ pub enum Command {
     KeepAddresses(MeshWrite),
     /// Takes over entries of the primary datacenter.
     Replicate(Box<super::global::Replicate>),
+    /// A command with a note, which a log entry stores apart. This variant is never encoded, so it must stay the last.
+    #[serde(skip)]
+    Noted(Box<Command>, Note),
 }
 
 impl Command {
+    /// A command that changes only the history.
+    #[must_use]
+    pub fn of_note(note: Note) -> Command {
+        Command::Txn(Vec::new()).with_note(Some(note))
+    }
+
+    /// The command, recorded in the history if it has an author.
+    #[must_use]
+    pub fn by(self, author: Option<Arc<Author>>) -> Command {
+        self.with_note(author.map(Note::Record))
+    }
+
+    /// Adds a note to a command that has none.
+    #[must_use]
+    pub fn with_note(self, note: Option<Note>) -> Command {
+        match note {
+            Some(note) => Command::Noted(Box::new(self), note),
+            None => self,
+        }
+    }
+
+    /// The command without its note.
+    #[must_use]
+    pub fn plain(&self) -> &Command {
+        if let Command::Noted(command, _) = self { command } else { self }
+    }
+
+    /// The note.
+    #[must_use]
+    pub fn note(&self) -> Option<&Note> {
+        if let Command::Noted(_, note) = self { Some(note) } else { None }
+    }
+
     /// Whether the command can remove the last mesh instance of a service and add one, which assigns its virtual address
     /// anew.
     #[must_use]
     pub fn may_move_address(&self) -> bool {
         let is_mesh = |instance: &Instance| instance.mesh_service().is_some();
-        match self {
+        match self.plain() {
             Command::Register(registration) => registration.instance.as_ref().is_some_and(is_mesh),
             Command::Txn(ops) => {
                 ops.iter().any(|op| matches!(op, TxnOp::Instance(_, _, RowVerb::Set(instance, _)) if is_mesh(instance)))
@@ -159,6 +196,7 @@ impl Command {
             Command::Register(registration) => MeshWrite::Register(registration),
             Command::Txn(ops) => MeshWrite::Txn(ops),
             Command::Decide(decision) => MeshWrite::Decide(Box::new(decision)),
+            Command::Noted(command, note) => return command.keeping_addresses().with_note(Some(note)),
             other => return other,
         })
     }

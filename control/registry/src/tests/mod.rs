@@ -13,6 +13,7 @@ mod released;
 mod restore;
 mod sessions;
 mod txn;
+mod versions;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -4,7 +4,7 @@ use super::*;
 use crate::KvVerb;
 
 /// A registry with a node `node0` and its check `c0`, and a session `s` that depends on both.
-fn with_session(behavior: SessionBehavior) -> Registry {
+pub(super) fn with_session(behavior: SessionBehavior) -> Registry {
     let mut registry = Registry::default();
     apply(&mut registry, register_check(CheckStatus::Passing));
     assert_eq!(begin(&mut registry, "s", behavior), Outcome::Done);

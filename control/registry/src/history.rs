@@ -1,0 +1,214 @@
+//! Records and reads the versions of keys and config entries.
+//!
+//! A write without a note, such as that of an earlier release, is not recorded. Its result counts as a version without an
+//! author, so that the value before the first recorded write can be restored.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use callboard_proto::Index;
+use callboard_proto::text::Text;
+
+use crate::command::{Author, Command, HistoryLimits, KvVerb, MeshWrite, Note, Subject, TxnOp};
+use crate::state::Registry;
+use crate::table::{ConfigRow, Content, HistoryRow, HistoryTable, ROW_OVERHEAD, Version};
+use crate::topic::{ChangedTopics, Topic};
+
+/// The flags by which Consul's clients mark the keys of a lock and of a semaphore.
+const LOCK_FLAGS: [u64; 2] = [3_304_740_253_564_472_344, 16_210_313_421_097_356_768];
+
+/// The present row of a subject.
+pub(crate) struct Live {
+    content: Content,
+    modified: Index,
+    /// Whether a session holds the key, or its flags mark it as a lock.
+    is_lock: bool,
+    was_ever_locked: bool,
+}
+
+/// The subjects that a command may change, as they were before it.
+pub(crate) type Before = Vec<(Subject, Option<Live>)>;
+
+impl Registry {
+    /// The versions of a subject, oldest first. The last one is its present state.
+    #[must_use]
+    pub fn versions(&self, subject: &Subject) -> Vec<Arc<Version>> {
+        self.history_up_to(subject, self.live(subject).as_ref()).versions
+    }
+
+    /// The subjects with recorded versions whose names begin with that of `prefix`.
+    pub fn history_under<'a>(&'a self, prefix: &'a Subject) -> impl Iterator<Item = &'a Subject> {
+        let from = self.history.rows().range(prefix.clone()..).map(|(subject, _)| subject);
+        from.take_while(move |subject| subject.starts_with(prefix))
+    }
+
+    /// The number of subjects that still have their value from before a deletion.
+    #[must_use]
+    pub fn kept_of_deletion(&self, index: Index) -> usize {
+        let is_deletion = |version: &Arc<Version>| version.index == index && version.content.is_none();
+        self.history.rows().values().filter(|row| row.versions.iter().skip(1).any(is_deletion)).count()
+    }
+
+    /// The limits that the leader has set.
+    #[must_use]
+    pub fn history_limits(&self) -> HistoryLimits {
+        self.history.limits
+    }
+
+    /// The size that counts towards the limit of the history, in bytes.
+    #[must_use]
+    pub fn history_bytes(&self) -> u64 {
+        self.history.bytes()
+    }
+
+    /// The state that all servers agree on. Their histories differ in what was written while one ran an earlier release.
+    #[must_use]
+    pub fn without_history(&self) -> Registry {
+        Registry { history: HistoryTable::default(), ..self.clone() }
+    }
+
+    pub(crate) fn before_write(&self, command: &Command) -> Before {
+        let tree = |prefix: &Text| self.kv_under(prefix).map(|entry| Subject::Key(entry.key.clone()));
+        let with_row = |subject: Subject| {
+            let live = self.live(&subject);
+            (subject, live)
+        };
+        match command {
+            Command::KvSet { key, .. } | Command::KvDelete { key, .. } => vec![with_row(Subject::Key(key.clone()))],
+            Command::KvDeletePrefix { prefix } => tree(prefix).map(with_row).collect(),
+            Command::ConfigDelete { kind, name, .. } => vec![with_row(Subject::config(*kind, name))],
+            Command::ConfigSet { body, .. } => {
+                let valid = ConfigRow::read(body.clone(), Index::ZERO, Index::ZERO).into_iter();
+                valid.map(|row| with_row(Subject::config(row.entry.kind(), row.entry.name()))).collect()
+            }
+            Command::Txn(ops) | Command::KeepAddresses(MeshWrite::Txn(ops)) => {
+                let mut subjects = BTreeSet::new();
+                for op in ops {
+                    match op {
+                        TxnOp::Kv(prefix, KvVerb::DeleteTree) => subjects.extend(tree(prefix)),
+                        TxnOp::Kv(key, _) => subjects.extend([Subject::Key(key.clone())]),
+                        _ => {}
+                    }
+                }
+                subjects.into_iter().map(with_row).collect()
+            }
+            _ => Vec::new(),
+        }
+    }
+
+    /// Applies a note, after its command.
+    pub(crate) fn apply_note(&mut self, note: Note, before: Before, touched: &mut ChangedTopics) {
+        match note {
+            Note::Record(author) => return self.record(before, &author),
+            Note::Trim { now, limits } => self.trim(now, limits),
+            Note::Purge { subject, is_prefix: false } => self.keep_versions(&subject, 1),
+            Note::Purge { subject, is_prefix: true } => {
+                for subject in self.history_under(&subject).cloned().collect::<Vec<_>>() {
+                    self.keep_versions(&subject, 1);
+                }
+            }
+        }
+        self.history.fit();
+        touched.add(Topic::History);
+    }
+
+    fn record(&mut self, before: Before, author: &Arc<Author>) {
+        let changes = before.into_iter().filter_map(|(subject, before)| {
+            let after = self.live(&subject);
+            self.is_new_version(&subject, before.as_ref(), after.as_ref()).then_some((subject, before, after))
+        });
+        let changes: Vec<_> = changes.collect();
+        let deleted = changes.iter().filter(|(.., after)| after.is_none()).count();
+        let mut added = 0;
+        for (subject, before, after) in changes {
+            let mut row = self.history_up_to(&subject, before.as_ref());
+            let content = after.map(|live| live.content);
+            row.push(Version { index: self.index, author: Some(author.clone()), content, deleted });
+            row.keep_newest(self.history.limits.versions);
+            self.history.put(&subject, row);
+            // Further keys of a huge tree would only evict these.
+            added += ROW_OVERHEAD;
+            if added > self.history.limits.bytes {
+                break;
+            }
+        }
+        self.history.fit();
+    }
+
+    fn is_new_version(&self, subject: &Subject, before: Option<&Live>, after: Option<&Live>) -> bool {
+        let is_only_lock = match (before, after) {
+            (None, None) => return false,
+            (Some(before), Some(after)) if before.content == after.content => return false,
+            (None, Some(after)) => after.is_lock,
+            (Some(before), after) => {
+                before.is_lock || before.was_ever_locked && after.is_none_or(|after| after.is_lock)
+            }
+        };
+        !is_only_lock || self.history.rows().contains_key(subject)
+    }
+
+    fn trim(&mut self, now: Duration, limits: HistoryLimits) {
+        self.history.limits = limits;
+        let is_old = |version: &Arc<Version>| version.time().is_some_and(|time| now.saturating_sub(time) > limits.age);
+        for subject in self.history.rows().clone().keys() {
+            let versions = self.versions(subject);
+            // The newest old version has replaced all before it. An unrecorded write is as old as the one before it.
+            let expired = match versions.iter().rposition(is_old) {
+                Some(at) if versions[at + 1..].iter().all(|later| later.author.is_none()) => versions.len() - 1,
+                at => at.unwrap_or(0),
+            };
+            let kept = (versions.len() - expired).min(limits.versions);
+            if kept < versions.len() {
+                self.keep_versions(subject, kept);
+            }
+        }
+    }
+
+    fn keep_versions(&mut self, subject: &Subject, count: usize) {
+        let mut row = self.history_up_to(subject, self.live(subject).as_ref());
+        row.keep_newest(count);
+        // Without a time, they would never expire.
+        if row.versions.iter().all(|version| version.author.is_none()) {
+            row.versions.clear();
+        }
+        self.history.put(subject, row);
+    }
+
+    /// The recorded versions, followed by a state if an unrecorded write has led to it.
+    fn history_up_to(&self, subject: &Subject, live: Option<&Live>) -> HistoryRow {
+        let mut row = self.history.row(subject);
+        let (last, content) = (row.versions.last(), live.map(|live| &live.content));
+        if last.and_then(|last| last.content.as_ref()) != content {
+            // The index of a deletion is not known, but the next one lies between the versions around it.
+            let index = live.map(|live| live.modified).or(last.map(|last| last.index.next())).unwrap_or_default();
+            row.push(Version { index, author: None, content: content.cloned(), deleted: 0 });
+        }
+        row
+    }
+
+    fn live(&self, subject: &Subject) -> Option<Live> {
+        if let Subject::Key(key) = subject {
+            let entry = self.kv_get(key)?;
+            return Some(Live {
+                content: Content { value: entry.value.clone(), flags: entry.flags },
+                modified: entry.modified,
+                is_lock: !entry.session.is_empty() || LOCK_FLAGS.contains(&entry.flags),
+                was_ever_locked: entry.lock_index > 0,
+            });
+        }
+        let (kind, name) = subject.entry()?;
+        let row = self.config(kind, name)?;
+        let content = Content { value: row.body.clone().into(), flags: 0 };
+        Some(Live { content, modified: row.modified, is_lock: false, was_ever_locked: false })
+    }
+
+    /// Adds a row of a checkpoint. Its current value shares the memory of the live one.
+    pub(crate) fn restore_versions(&mut self, subject: &Subject, mut row: HistoryRow) {
+        let live = self.live(subject).map(|live| live.content);
+        if let Some(last) = row.versions.last_mut().filter(|last| last.content == live) {
+            Arc::make_mut(last).content = live;
+        }
+        self.history.put(subject, row);
+    }
+}
