@@ -12,22 +12,22 @@ use serde_json::json;
 
 use crate::run::{CommandOutput, command, command_at, finish};
 
-fn at(member: &Member, line: &str) -> CommandOutput {
+pub(crate) fn at(member: &Member, line: &str) -> CommandOutput {
     finish(&mut command_at(&member.http.address.to_string(), line))
 }
 
 /// All output, with single spaces between its words.
-fn words(output: &CommandOutput) -> String {
+pub(crate) fn words(output: &CommandOutput) -> String {
     format!("{} {}", output.stdout, output.stderr).split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
 #[track_caller]
-fn check(member: &Member, line: &str, code: i32, part: &str) {
+pub(crate) fn check(member: &Member, line: &str, code: i32, part: &str) {
     let output = at(member, line);
     assert!(output.code == code && words(&output).contains(part), "{line}: {output:?}");
 }
 
-fn until_printed(member: &Member, line: &str, parts: &[&str]) {
+pub(crate) fn until_printed(member: &Member, line: &str, parts: &[&str]) {
     wait::until_true(&format!("{parts:?} from {line}"), START_LIMIT, || {
         let printed = words(&at(member, line));
         parts.iter().all(|part| printed.contains(part))
@@ -35,7 +35,7 @@ fn until_printed(member: &Member, line: &str, parts: &[&str]) {
 }
 
 /// Both servers have one name, as they may in different datacenters.
-fn server(datacenter: &str, folder: &Path, primary: &str) -> WanServer {
+pub(crate) fn server(datacenter: &str, folder: &Path, primary: &str) -> WanServer {
     let folder = folder.join(datacenter);
     std::fs::create_dir_all(&folder).unwrap();
     let server = WanServer::start(datacenter, "s1", &folder, &["-bootstrap"], &json!({"primary_datacenter": primary}));

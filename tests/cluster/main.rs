@@ -19,6 +19,7 @@
 //! | `upgrade` | data and clusters of released versions |
 
 mod agent_cache;
+mod audit_log;
 mod auto_encrypt;
 mod client_agent;
 mod coordinates;
@@ -31,6 +32,7 @@ mod disclosure;
 mod durability;
 mod events;
 mod full_host;
+mod history;
 mod identity;
 mod leader_failure;
 mod linear;

@@ -18,6 +18,7 @@ use callboard_node::event::Events;
 use callboard_node::local_state::LocalState;
 use callboard_node::log_stream::LogStream;
 use callboard_node::replication::Replication;
+use callboard_node::scheduled_snapshots::ScheduledSnapshots;
 use callboard_node::session::Sessions;
 use callboard_node::telemetry::Telemetry;
 use callboard_node::traffic::TrafficTable;
@@ -26,6 +27,7 @@ use callboard_registry::Registry;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use crate::audit_log::AuditLog;
 use crate::change_stream::ChangeFeeds;
 use crate::gzip::GzipCache;
 use crate::last_answers::LastAnswers;
@@ -59,6 +61,10 @@ pub struct Parts {
     pub events: Events,
     /// The log of recent changes.
     pub changes: ChangeLog,
+    /// The scheduled snapshots.
+    pub snapshots: ScheduledSnapshots,
+    /// The audit log, if it is on.
+    pub audit_log: Option<AuditLog>,
     /// Access control.
     pub acl: Arc<Acl>,
     /// The names and addresses of this node.
@@ -93,6 +99,8 @@ pub struct Api {
     pub(crate) authority: Authority,
     pub(crate) events: Events,
     pub(crate) changes: ChangeLog,
+    pub(crate) snapshots: ScheduledSnapshots,
+    pub(crate) audit_log: Option<AuditLog>,
     pub(crate) acl: Arc<Acl>,
     pub(crate) identity: Arc<Identity>,
     pub(crate) telemetry: Arc<Telemetry>,
@@ -130,6 +138,8 @@ impl Api {
             authority,
             events,
             changes,
+            snapshots: parts.snapshots,
+            audit_log: parts.audit_log,
             acl,
             identity,
             telemetry,

@@ -5,8 +5,10 @@
 
 use std::time::Duration;
 
+use callboard_cluster::acl::Secret;
 use callboard_proto::api::query::Consistency;
 
+use crate::api::Api;
 use crate::reply::Failure;
 use crate::request::Call;
 
@@ -20,15 +22,23 @@ pub(crate) async fn catch_up(call: &Call<'_>, route: &str, writes: bool) -> Resu
     let cluster = &call.api.cluster;
     if writes && REFERRING.iter().any(|beginning| route.starts_with(beginning)) {
         Box::pin(cluster.query(Consistency::Leader)).await?;
-    } else if call.token.as_ref().is_some_and(|token| !call.api.acl.knows(&cluster.registry(), token)) {
-        // Without a response, the token stays unknown, and the handler refuses it.
-        let learnt = async {
-            match &call.token {
-                Some(token) if cluster.observes() => cluster.learn_token(token).await,
-                _ => drop(cluster.query(Consistency::Leader).await),
-            }
-        };
-        let _ = Box::pin(tokio::time::timeout(TOKEN_WAIT_MAX, learnt)).await;
+    } else if let Some(token) = &call.token {
+        learn_token(call.api, token).await;
     }
     Ok(())
+}
+
+/// Asks for a token that this node does not know. Without a response it stays unknown, and handlers refuse it.
+pub(crate) async fn learn_token(api: &Api, token: &Secret) {
+    let cluster = &api.cluster;
+    if api.acl.knows(&cluster.registry(), token) {
+        return;
+    }
+    let learnt = async {
+        match cluster.observes() {
+            true => cluster.learn_token(token).await,
+            false => drop(cluster.query(Consistency::Leader).await),
+        }
+    };
+    let _ = Box::pin(tokio::time::timeout(TOKEN_WAIT_MAX, learnt)).await;
 }

@@ -19,6 +19,7 @@ use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use percent_encoding::percent_decode_str;
 
+use crate::audited::Audited;
 use crate::catch_up::catch_up;
 use crate::forward::{forward, to_primary};
 use crate::relay::{AnsweredBy, answered_by, relay};
@@ -48,7 +49,13 @@ pub(crate) async fn handle(api: &Api, request: Request<Incoming>, peer: Peer) ->
     let (parts, body) = request.into_parts();
     let writes = is_write(&parts.method);
     let mut body = RequestBody::of(body, &parts);
-    let (route, mut response) = answer(api, parts, &mut body, peer, started).await;
+    let audit = |log| Box::new(Audited::begin(api, log, &parts, peer.address, token(&parts.headers)));
+    let mut audited = api.audit_log.as_ref().map(audit);
+    let (route, mut response) = answer(api, parts, &mut body, peer, started, audited.as_deref_mut()).await;
+    if let Some(mut audited) = audited {
+        audited.responded(&response);
+        Box::pin(audited.finish()).await;
+    }
     let cut = matches!(response.status(), StatusCode::PAYLOAD_TOO_LARGE | StatusCode::REQUEST_TIMEOUT);
     if cut || body.as_ref().is_some_and(|body| body.is_longer_than(LEFT_MAX)) {
         response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
@@ -72,7 +79,7 @@ pub(crate) async fn handle(api: &Api, request: Request<Incoming>, peer: Peer) ->
 pub async fn read_locally(api: &Api, target: &str, token: Option<&Secret>) -> http::Result<http::Response<Bytes>> {
     let token: &str = token.map_or("", |token| token.reveal());
     let (parts, ()) = Request::get(target).header(TOKEN, token).body(())?.into_parts();
-    let (_, response) = answer(api, parts, &mut None, Peer { address: None, tls: false }, Instant::now()).await;
+    let (_, response) = answer(api, parts, &mut None, Peer { address: None, tls: false }, Instant::now(), None).await;
     let (head, body) = response.into_parts();
     match body.collect().await {
         Ok(body) => Ok(http::Response::from_parts(head, body.to_bytes())),
@@ -89,6 +96,7 @@ async fn answer(
     body: &mut Option<RequestBody>,
     peer: Peer,
     started: Instant,
+    audited: Option<&mut Audited<'_>>,
 ) -> (Option<usize>, Response) {
     let accepted = parts.headers.get(http::header::ACCEPT);
     let accept_text = accepted.is_some_and(|accepted| accepted == "text/plain");
@@ -157,6 +165,9 @@ async fn answer(
                 };
                 let answer = run(&mut call, entry.route, operation, method, &target).await;
                 *body = call.body.take();
+                if let Some(audited) = audited {
+                    audited.name_from(&call.received);
+                }
                 answer.map(|response| translate::addresses(&call, response))
             }
         }

@@ -8,6 +8,8 @@
 
 mod absent;
 mod api;
+mod audit_log;
+mod audited;
 mod authorize_write;
 mod blocking_query;
 mod browser_guard;
@@ -50,6 +52,7 @@ mod turns;
 mod unknown_input;
 
 pub use api::{Api, Parts, Reload};
+pub use audit_log::AuditLog;
 pub use browser_guard::HostNames;
 pub use dispatch::read_locally;
 pub use limits::{HttpLimits, Rate, RateMode};

@@ -24,6 +24,8 @@ use crate::transfer;
 pub(crate) const BODY_MAX: usize = 2 * 1024 * 1024;
 /// The route of archives, which are streamed.
 pub(crate) const SNAPSHOT: &str = "/v1/snapshot";
+/// How long the leader may take; after that the next summary is nearly due.
+const LEADER_WAIT: Duration = Duration::from_secs(4);
 /// How long a relayed restore may take.
 const RESTORE_TIME_MAX: Duration = Duration::from_secs(3600);
 
@@ -98,6 +100,13 @@ pub(crate) async fn relay(call: &mut Call<'_>, method: Method, target: &str) -> 
     };
     without_connection_headers(response.headers_mut());
     Ok(response)
+}
+
+/// Passes a request about the leader's memory to the leader. The route must have no argument.
+pub(crate) async fn ask_leader(call: &mut Call<'_>, method: Method) -> Result<Response, Failure> {
+    let target = format!("{}?{}", call.route, call.query);
+    let answer = tokio::time::timeout(LEADER_WAIT, relay(call, method, &target)).await;
+    answer.unwrap_or(Err(Failure::Cluster(callboard_cluster::Error::NoLeader)))
 }
 
 async fn relay_archive(call: &mut Call<'_>, request: Request<()>) -> Result<Response, Failure> {

@@ -38,6 +38,9 @@ pub(crate) enum Failure {
     /// The path does not support the method.
     #[error("method {method} not allowed")]
     Method { method: http::Method, allowed: HeaderValue },
+    /// Another write came first.
+    #[error("{0}")]
+    Conflict(String),
     /// The request exceeds a limit.
     #[error("{0}")]
     TooLarge(String),
@@ -139,7 +142,7 @@ impl Failure {
             Failure::Denied(_) | Failure::Forbidden(_) | Failure::UnknownToken(_) => StatusCode::FORBIDDEN,
             Failure::NoAccessControl => StatusCode::UNAUTHORIZED,
             Failure::Method { .. } => StatusCode::METHOD_NOT_ALLOWED,
-            Failure::NeedsUpgrade => StatusCode::CONFLICT,
+            Failure::NeedsUpgrade | Failure::Conflict(_) => StatusCode::CONFLICT,
             Failure::TooLarge(_) => StatusCode::PAYLOAD_TOO_LARGE,
             Failure::Incomplete(_) => StatusCode::REQUEST_TIMEOUT,
             Failure::Datacenter | Failure::Elsewhere(_) | Failure::NotPrimary | Failure::Refused(_) => {

@@ -3,6 +3,7 @@
 //! A [`Call`] parses its options, scope and body on demand. The body has a size limit and a timeout.
 
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -15,7 +16,7 @@ use callboard_proto::api::limits::ADDRESS_MAX;
 use callboard_proto::api::query::{NEAR_AGENT, Params, QueryError, ReadOptions, check_cache_control};
 use callboard_proto::api::valid::{self, InvalidRequest};
 use callboard_proto::{Index, Node, NodeName};
-use callboard_registry::{Command, NodeUpdate, Outcome, Registry};
+use callboard_registry::{Author, Command, NodeUpdate, Outcome, Registry};
 use http::HeaderValue;
 use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 use hyper::body::Incoming;
@@ -31,6 +32,8 @@ pub(crate) const GO_CLIENT: &str = "Go-http-client";
 const BODY_IDLE_MAX: Duration = Duration::from_secs(30);
 /// The largest body, in bytes, except for keys and transactions.
 pub(crate) const BODY_MAX: usize = 512 * 1024;
+/// The length of a token's description that the history keeps, in bytes.
+const DESCRIPTION_KEPT: usize = 256;
 
 /// A request with its route.
 pub(crate) struct Call<'a> {
@@ -163,6 +166,26 @@ impl Call<'_> {
     /// Writes for the caller. On a client agent, the leader checks the caller's token again.
     pub(crate) async fn propose(&self, command: Command) -> Result<Outcome, callboard_cluster::Error> {
         self.api.cluster.propose_for(self.api.acl.token_of(self.token.as_ref()), command).await
+    }
+
+    /// The caller as the author of a write; `None` if the history is off.
+    pub(crate) fn author(&self) -> Result<Option<Arc<Author>>, Failure> {
+        let registry = self.api.cluster.registry();
+        if !registry.history_limits().is_enabled() {
+            return Ok(None);
+        }
+        let access = self.access_in(&registry)?;
+        let description = access.token().map_or("", |token| &token.description);
+        Ok(Some(Arc::new(Author {
+            time: Duration::from_secs(callboard_cluster::acl::now().as_secs()),
+            accessor: access.accessor().unwrap_or_default(),
+            description: description[..description.floor_char_boundary(DESCRIPTION_KEPT)].into(),
+        })))
+    }
+
+    /// Writes keys or a config entry, and records their versions.
+    pub(crate) async fn propose_recorded(&self, command: Command) -> Result<Outcome, Failure> {
+        Ok(self.api.cluster.propose(command.by(self.author()?)).await?)
     }
 
     /// Writes the change of an agent request. Entries of this agent are also kept in its local state, and accepted

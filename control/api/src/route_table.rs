@@ -9,8 +9,8 @@ use http::{HeaderValue, Method};
 use serde_json::{Map, Value};
 
 use crate::handlers::{
-    acl, agent, catalog, changes, config_entry, connect, coordinate, decisions, event, gateway, health, kv, operator,
-    query, resolve, session, snapshot, status, traffic, txn, ui, xds,
+    acl, agent, catalog, changes, config_entry, connect, coordinate, decisions, event, gateway, health, history, kv,
+    operator, query, resolve, session, snapshot, status, traffic, txn, ui, xds,
 };
 use crate::route::{self, Operation, Route, ready};
 use crate::route_schema::schema_of;
@@ -47,11 +47,13 @@ const FAMILIES: &[&[Route]] = &[
     event::ROUTES,
     gateway::ROUTES,
     health::ROUTES,
+    history::ROUTES,
     kv::ROUTES,
     operator::autopilot::ROUTES,
     operator::datacenters::ROUTES,
     operator::keyring::ROUTES,
     operator::raft::ROUTES,
+    operator::snapshots::ROUTES,
     operator::usage::ROUTES,
     query::ROUTES,
     resolve::ROUTES,

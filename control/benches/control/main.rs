@@ -41,9 +41,9 @@ struct Effort {
     time: Duration,
 }
 
-const PARTS: [&str; 17] = [
-    "kv", "kv3", "idle", "scale", "health", "get", "watch", "streams", "sidecar", "register", "churn", "dns", "memory",
-    "restart", "agents", "xds", "growth",
+const PARTS: [&str; 18] = [
+    "kv", "kv3", "history", "idle", "scale", "health", "get", "watch", "streams", "sidecar", "register", "churn",
+    "dns", "memory", "restart", "agents", "xds", "growth",
 ];
 
 fn main() -> Result<()> {
@@ -73,6 +73,9 @@ fn main() -> Result<()> {
     }
     if wants("kv3") {
         runtime.block_on(puts::measure(&mut table, effort, 3))?;
+    }
+    if wants("history") {
+        runtime.block_on(puts::measure_history(&mut table, effort))?;
     }
     if wants("idle") {
         runtime.block_on(idle::measure(&mut table))?;

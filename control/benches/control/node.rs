@@ -38,6 +38,14 @@ impl Node {
         Node::start_program(Path::new(PROGRAM)).await
     }
 
+    /// The same, without versions of keys.
+    pub(crate) async fn without_history() -> Result<Node> {
+        let role = r#""node_name": "bench", "bootstrap": true, "history": {"enabled": false}"#;
+        let mut node = Node::spawn(Path::new(PROGRAM), role, 0, 0)?;
+        node.wait_until_serving().await?;
+        Ok(node)
+    }
+
     /// The same with another build of the program.
     pub(crate) async fn start_program(program: &Path) -> Result<Node> {
         let mut node = Node::spawn(program, r#""node_name": "bench", "bootstrap": true"#, 0, 0)?;

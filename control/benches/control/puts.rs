@@ -69,6 +69,26 @@ pub(crate) async fn measure(table: &mut Table, effort: Effort, size: usize) -> R
     Ok(())
 }
 
+/// Measures what the history costs a write: one server with it, and one without. The keys of 64 writers fill it.
+pub(crate) async fn measure_history(table: &mut Table, effort: Effort) -> Result<()> {
+    let nodes = [("with", Node::start().await?), ("without", Node::without_history().await?)];
+    for writers in [1, 64] {
+        let mut results: [Vec<Round>; 2] = Default::default();
+        for _ in 0..effort.rounds {
+            for ((_, node), rounds) in nodes.iter().zip(&mut results) {
+                rounds.push(round(Server::Ours(node.http), &[node.pid()], writers, effort.time).await?);
+            }
+        }
+        for ((with, _), rounds) in nodes.iter().zip(&results) {
+            let name = format!("KV put {with} history, {writers} writers");
+            table.add(&name, "1/s", rounds.iter().map(|round| round.per_second).collect(), Aim::None);
+            let cpu = rounds.iter().map(|round| round.server_us).collect();
+            table.add(format!("{name}: server CPU"), "us/put", cpu, Aim::None);
+        }
+    }
+    Ok(())
+}
+
 #[derive(Clone, Copy)]
 enum Server {
     Ours(SocketAddr),

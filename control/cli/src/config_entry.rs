@@ -6,9 +6,11 @@ use http::StatusCode;
 use serde_json::Value;
 
 use crate::client::{Api, ClientFlags, Target, decode, rows};
+use crate::confirm::Consent;
 use crate::definition_file;
 use crate::error::{CommandResult, Failure, Kind};
 use crate::flags::ListFlag;
+use crate::history::{History, Listing, Span};
 use crate::output::{print_json, print_line, text};
 
 /// Read and write config entries
@@ -28,6 +30,30 @@ enum ConfigCommand {
     List(List),
     /// Delete an entry
     Delete(Delete),
+    /// List the versions of an entry, with time and token
+    History(Versions),
+    /// Compare two versions of an entry; exit with 8 if they differ
+    Diff {
+        #[command(flatten)]
+        span: Span,
+        #[command(flatten)]
+        entry: One,
+    },
+    /// Restore an earlier version of an entry, or a deleted entry
+    Rollback {
+        /// The version to restore [default: undo the last change]
+        #[arg(long, value_name = "VERSION")]
+        version: Option<u64>,
+        #[command(flatten)]
+        entry: One,
+    },
+    /// Delete the old versions of an entry permanently
+    Purge {
+        #[command(flatten)]
+        consent: Consent,
+        #[command(flatten)]
+        entry: One,
+    },
 }
 
 #[derive(Debug, Args)]
@@ -38,6 +64,26 @@ struct One {
     /// Name of the entry
     #[arg(long)]
     name: String,
+    #[command(flatten)]
+    client: ClientFlags,
+}
+
+impl One {
+    fn history(&self) -> Result<History, Failure> {
+        Ok(History::of_entry(self.client.api()?, &self.kind, &self.name))
+    }
+}
+
+#[derive(Debug, Args)]
+struct Versions {
+    /// Kind of the entry, for example service-defaults
+    #[arg(long, required_unless_present = "deleted")]
+    kind: Option<String>,
+    /// Name of the entry
+    #[arg(long, required_unless_present = "deleted", requires = "kind")]
+    name: Option<String>,
+    #[command(flatten)]
+    listing: Listing,
     #[command(flatten)]
     client: ClientFlags,
 }
@@ -98,6 +144,12 @@ pub(crate) async fn run(config: Config) -> CommandResult {
         ConfigCommand::Write(write) => put(write).await,
         ConfigCommand::List(list) => names(list).await,
         ConfigCommand::Delete(delete) => remove(delete).await,
+        ConfigCommand::History(Versions { kind, name, listing, client }) => {
+            History::of_entry(client.api()?, &kind.unwrap_or_default(), &name.unwrap_or_default()).show(&listing).await
+        }
+        ConfigCommand::Diff { span, entry } => entry.history()?.diff(&span).await,
+        ConfigCommand::Rollback { version, entry } => entry.history()?.roll_back(version, false).await,
+        ConfigCommand::Purge { consent, entry } => entry.history()?.purge(false, &consent).await,
     }
 }
 

@@ -11,8 +11,8 @@ use serde_json::Value;
 use super::dns::DnsConfig;
 use super::schema::keys;
 use super::sections::{
-    AclKeys, AddressKeys, AutoEncryptKeys, AutopilotKeys, ConnectKeys, EntryKeys, HttpKeys, LimitKeys, PerformanceKeys,
-    PortKeys, RETIRED, SocketKeys, TelemetryKeys, TlsKeys, UiKeys,
+    AclKeys, AddressKeys, AuditLogKeys, AutoEncryptKeys, AutopilotKeys, ConnectKeys, EntryKeys, HistoryKeys, HttpKeys,
+    LimitKeys, PerformanceKeys, PortKeys, RETIRED, SnapshotKeys, SocketKeys, TelemetryKeys, TlsKeys, UiKeys,
 };
 
 const NO_MESH_GATEWAYS: &str = "mesh gateways are not supported";
@@ -215,6 +215,13 @@ keys! {
         pub(super) connect: ConnectKeys,
         /// `allow` or `deny`, for calls that no intention matches. Default: as `acl.default_policy`.
         pub(super) default_intention_policy: Option<String>,
+        // History.
+        /// Versions of keys and config entries. The leader's settings apply.
+        pub(super) history: HistoryKeys,
+        /// A log of the writes and refused requests at this node.
+        pub(super) audit_log: AuditLogKeys,
+        /// Snapshots that this server saves while it leads.
+        pub(super) snapshots: SnapshotKeys,
         // Limits.
         /// Limits for clients.
         pub(super) limits: LimitKeys,
@@ -241,7 +248,7 @@ keys! {
         atlas_infrastructure: RETIRED,
         atlas_join: RETIRED,
         atlas_token: RETIRED,
-        audit: COMMERCIAL,
+        audit: "use audit_log",
         auto_config: "certificates and tokens are configured in files",
         build_date: OWN_BUILD,
         cache: "responses are reused only while no server responds",
@@ -291,7 +298,7 @@ keys! {
         segments: COMMERCIAL,
         serf_wan_allowed_cidrs: "restrict ports.serf_wan with a firewall, or with TLS",
         server_rejoin_age_max: "a server can rejoin after any time",
-        snapshot_agent: COMMERCIAL,
+        snapshot_agent: "use snapshots",
         sync_coordinate_interval_min: OWN_GOSSIP,
         sync_coordinate_rate_target: OWN_GOSSIP,
         tls_cipher_suites: "only strong cipher suites are offered",

@@ -16,6 +16,7 @@ mod environment;
 mod error;
 mod file;
 mod flags;
+mod history;
 mod host;
 mod limits;
 mod load;

@@ -119,6 +119,9 @@ pub(super) fn resolve(flags: &AgentFlags, sources: Sources, host: &Host) -> Resu
                 return Err(invalid("dns_config.recursor_strategy", reason));
             }
         },
+        history: super::history::limits(&file.history)?,
+        audit_log: super::history::audit_log(&file.audit_log)?,
+        snapshots: super::history::schedule(&file.snapshots)?,
         queries: QuerySettings::resolve(&file)?,
         scripts,
         scripts_local,

@@ -36,6 +36,8 @@ impl Config {
                     || self.acl.token_persistence != later.acl.token_persistence
                     || self.acl.initial_management != later.acl.initial_management,
             ),
+            ("audit_log", self.audit_log != later.audit_log),
+            ("snapshots", self.snapshots != later.snapshots),
             ("tls", self.tls != later.tls),
             ("auto_encrypt", self.auto_encrypt != later.auto_encrypt),
             ("enable_syslog, syslog_facility", self.log.syslog != later.log.syslog),

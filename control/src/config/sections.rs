@@ -362,3 +362,38 @@ keys! {
         pub(super) ip_san: Vec<String>,
     }
 }
+
+keys! {
+    pub(super) struct HistoryKeys {
+        /// Keeps versions; `false` also deletes those that exist. Default: `true`.
+        pub(super) enabled: Option<bool>,
+        /// The number of versions of one key or entry, with the current one, from 2 to 1,000. Default: `20`.
+        pub(super) max_versions: Option<usize>,
+        /// How long a version is kept after it was replaced. Default: `"720h"`.
+        pub(super) max_age: Option<GoDuration>,
+        /// The size of all versions in bytes, at most 1 GiB. Default: `33554432`.
+        pub(super) max_size: Option<u64>,
+    }
+}
+
+keys! {
+    pub(super) struct AuditLogKeys {
+        /// The file. Setting it turns the audit log on.
+        pub(super) path: Option<PathBuf>,
+        /// The size at which the file is rotated; 0 never rotates it. Default: `104857600`.
+        pub(super) rotate_bytes: Option<u64>,
+        /// The number of rotated files to keep; 0 keeps all. Default: `10`.
+        pub(super) rotate_max_files: Option<usize>,
+    }
+}
+
+keys! {
+    pub(super) struct SnapshotKeys {
+        /// The directory. Setting it turns scheduled snapshots on.
+        pub(super) directory: Option<PathBuf>,
+        /// The time between two snapshots. Default: `"1h"`.
+        pub(super) interval: Option<GoDuration>,
+        /// The number of snapshots to keep; 0 keeps all. Default: `24`.
+        pub(super) retain: Option<usize>,
+    }
+}

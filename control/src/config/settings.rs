@@ -3,9 +3,11 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use callboard_node::scheduled_snapshots::Schedule;
 use callboard_node::watch_handler::WatchDefinition;
 use callboard_proto::NodeName;
 use callboard_proto::config_entry::ConfigEntry;
+use callboard_registry::HistoryLimits;
 
 use super::acl::AclConfig;
 use super::auto_encrypt::AutoEncryptSettings;
@@ -14,7 +16,7 @@ use super::connect::ConnectSettings;
 use super::definitions::Definitions;
 use super::dns::DnsConfig;
 use super::limits::{HttpSettings, LimitSettings, QuerySettings};
-use super::log::LogSettings;
+use super::log::{LogFile, LogSettings};
 use super::net::NetSettings;
 use super::telemetry::TelemetrySettings;
 use super::tls::TlsSettings;
@@ -80,6 +82,12 @@ pub struct Config {
     pub auto_encrypt: AutoEncryptSettings,
     /// The service mesh.
     pub connect: ConnectSettings,
+    /// The bounds of the history.
+    pub history: HistoryLimits,
+    /// The audit log, if it is on.
+    pub audit_log: Option<LogFile>,
+    /// Scheduled snapshots, if they are on.
+    pub snapshots: Option<Schedule>,
     /// Limits for clients.
     pub limits: LimitSettings,
     /// Settings of the HTTP API.

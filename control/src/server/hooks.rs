@@ -11,7 +11,8 @@ use callboard_cluster::acl::{self, Acl};
 use callboard_cluster::identity::{Identity, node_row};
 use callboard_cluster::tls::{self, Tls};
 use callboard_node::config_services::ConfigServices;
-use callboard_registry::{Command, NodeUpdate, Registration};
+use callboard_registry::{Command, HistoryLimits, NodeUpdate, Registration};
+use tokio::sync::watch;
 
 use super::process::LogLevel;
 use crate::config::Config;
@@ -34,6 +35,16 @@ pub(super) fn reload_http_limits(reloader: &mut Reloader, rules: Arc<ArcSwap<Htt
         rules.store(Arc::new(settings::http_limits(&config)));
         Box::pin(std::future::ready(Ok(())))
     });
+}
+
+/// Returns the limits of the history, which follow the settings.
+pub(super) fn reload_history(reloader: &mut Reloader, first: HistoryLimits) -> watch::Receiver<HistoryLimits> {
+    let (sender, limits) = watch::channel(first);
+    reloader.on_reload("history", move |config| {
+        sender.send_replace(config.history);
+        Box::pin(std::future::ready(Ok(())))
+    });
+    limits
 }
 
 /// Node metadata is also written to the node's row in the catalog.

@@ -14,6 +14,7 @@ mod options;
 mod port_report;
 mod process;
 pub mod reload;
+mod rotated_file;
 mod self_registration;
 pub(crate) mod service_manager;
 mod settings;

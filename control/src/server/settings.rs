@@ -104,6 +104,8 @@ pub(crate) fn shown(config: &Config) -> Value {
         "SessionTTLMin": format!("{:?}", config.session_ttl_min),
         "CheckUpdateInterval": format!("{:?}", config.check_update_interval),
         "CheckOutputMaxSize": config.check_output_max, "TranslateWANAddrs": config.http.translate_addresses,
+        "SnapshotDirectory": config.snapshots.as_ref().map(|schedule| &schedule.directory),
+        "AuditLogPath": config.audit_log.as_ref().map(|file| &file.path),
         "Services": config.definitions.len(), "ACLTokenPersistence": config.acl.token_persistence,
     });
     if let (Value::Object(shown), Value::Object(more)) = (&mut shown, more) {

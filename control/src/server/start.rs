@@ -7,12 +7,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use callboard_api::{Api, HttpListener, Parts, routes, serve};
+use callboard_api::{Api, AuditLog, HttpListener, Parts, routes, serve};
 use callboard_cluster::acl::Acl;
 use callboard_cluster::auto_encrypt::AutoEncrypt;
 use callboard_cluster::links::Links;
 use callboard_cluster::sockets::Listener;
-use callboard_cluster::{Cluster, RpcHandlers, acl, expire_decisions, private_files, retry_join, tls};
+use callboard_cluster::{Cluster, RpcHandlers, acl, expire_decisions, private_files, retry_join, tls, trim_history};
 use callboard_consensus::Role;
 use callboard_node::change_log::ChangeLog;
 use callboard_node::check::{CheckSettings, Checks, watch_with};
@@ -25,6 +25,7 @@ use callboard_node::exec::Exec;
 use callboard_node::local_state::{self, Folder, LocalState};
 use callboard_node::presence_loss;
 use callboard_node::replication::Replication;
+use callboard_node::scheduled_snapshots::ScheduledSnapshots;
 use callboard_node::session::{SessionSettings, Sessions};
 use callboard_node::telemetry::Telemetry;
 use callboard_node::{change_log, connect, dns, event, exec, session, telemetry};
@@ -38,13 +39,14 @@ use tracing::{error, info, warn};
 
 use super::certificates::Certificates;
 use super::hooks::{
-    definition_rows, reload_certificates, reload_definitions, reload_http_limits, reload_identity, reload_log_level,
-    reload_tokens, reload_watches,
+    definition_rows, reload_certificates, reload_definitions, reload_history, reload_http_limits, reload_identity,
+    reload_log_level, reload_tokens, reload_watches,
 };
 use super::open_access::{warn_of_anonymous_writes, warn_of_open_access};
 use super::options::{acl_settings, authority_options, cluster_options, dns_options, identity};
 use super::port_report;
 use super::process::Process;
+use super::rotated_file::RotatedFile;
 use super::self_registration::keep_registered;
 use crate::config::{ClusterSettings, Config};
 use crate::error::Error;
@@ -86,6 +88,7 @@ impl Server {
         let consul = consul_data(&config)?;
         warn_of_open_access(&config);
         secure_data_folder(&config);
+        let audit_log = audit_log(&config)?;
         let http = listeners.http_address().map_err(|source| Error::Socket { what: "HTTP", source })?;
         let https = listeners.https_address().map_err(|source| Error::Socket { what: "HTTPS", source })?;
         let mut certificates = Certificates::load(&config);
@@ -149,6 +152,7 @@ impl Server {
         reload_tokens(&mut reloader, acl.clone(), config.clone());
         reload_certificates(&mut reloader, certificates.all.clone());
         reload_definitions(&mut reloader, services.clone());
+        let history_limits = reload_history(&mut reloader, config.history);
         let tasks = TaskTracker::new();
         let watches = Arc::new(Watches::new(tasks.clone(), stop.clone()));
         reload_watches(&mut reloader, watches.clone());
@@ -171,6 +175,7 @@ impl Server {
         let replication = Replication::new(cluster.clone(), links.clone(), acl.clone(), authority.clone());
         let leave = CancellationToken::new();
         let changes = ChangeLog::default();
+        let snapshots = ScheduledSnapshots::new(cluster.clone(), config.snapshots.clone());
         let api = Api::new(Parts {
             cluster: cluster.clone(),
             links: links.clone(),
@@ -182,6 +187,8 @@ impl Server {
             authority: authority.clone(),
             events: events.clone(),
             changes: changes.clone(),
+            snapshots: snapshots.clone(),
+            audit_log,
             acl: acl.clone(),
             identity: identity.clone(),
             telemetry: telemetry.clone(),
@@ -240,6 +247,8 @@ impl Server {
         }
         if !cluster.is_agent() {
             tasks.spawn(replication.clone().run(stop.clone()));
+            tasks.spawn(trim_history(cluster.clone(), history_limits, stop.clone()));
+            tasks.spawn(snapshots.run(stop.clone()));
         }
         let own_node = identity.node();
         tasks.spawn(keep_registered(
@@ -382,6 +391,12 @@ impl Server {
             Some(reason) => Err(Error::LogFailed { reason }),
         }
     }
+}
+
+fn audit_log(config: &Config) -> Result<Option<AuditLog>, Error> {
+    let Some(settings) = &config.audit_log else { return Ok(None) };
+    let file = RotatedFile::open(settings, 0o640);
+    Ok(Some(AuditLog::new(file.map_err(|source| Error::LogFile { path: settings.path.clone(), source })?)))
 }
 
 /// Removes the permissions of other users from the data directory.

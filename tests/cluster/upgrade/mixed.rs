@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use callboard_tests::member::{LONG, Member, bootstrapped};
+use callboard_tests::member::{LONG, Member, bootstrapped, wait_for_leader};
 use callboard_tests::{binaries, wait};
 use serde_json::json;
 
@@ -74,5 +74,26 @@ pub(super) fn servers_that_cannot_read_secrets_get_hashes(release: &str) {
     for server in &mixed {
         let path = format!("/v1/acl/token/{accessor}");
         wait::until_true("every server to have the token", LONG, || ask(server, "GET", &path, b"").status == 200);
+    }
+}
+
+pub(super) fn a_released_server_ignores_the_history(release: &str) {
+    let (released, present) = (binaries::released(release), binaries::control());
+    for (leader, follower) in [(&released, &present), (&present, &released)] {
+        let dir = tempfile::tempdir().expect("creating a temporary directory succeeds");
+        let first = start_released(leader, "s1", dir.path(), &["-server", "-bootstrap"]);
+        let second = start_released(follower, "s2", dir.path(), &["-server"]);
+        second.join(&first);
+        wait_for_leader(&second);
+        let (old, new) = if *leader == released { (&first, &second) } else { (&second, &first) };
+        let set = |value: &str| json!([{"KV": {"Verb": "set", "Key": "a", "Value": value}}]);
+        new.http.put_json("/v1/txn", &set("MQ=="));
+        old.http.put_json("/v1/txn", &set("Mg=="));
+        new.put("/v1/kv/a", b"3");
+        let snapshot = new.http.get("/v1/snapshot").ok().body;
+        new.put("/v1/history/kv/a", b"");
+        assert_eq!(old.http.get("/v1/kv/a?raw&consistent").text(), "2");
+        let _ = old.http.put("/v1/snapshot", snapshot).ok();
+        assert_eq!(old.http.get("/v1/kv/a?raw&consistent").text(), "3");
     }
 }

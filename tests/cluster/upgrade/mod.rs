@@ -20,6 +20,7 @@ macro_rules! release {
                 data::every_table_survives_in_the_data_directory_and_in_a_snapshot,
                 mixed::no_decision_is_stored_beside_a_released_server,
                 mixed::a_released_client_agent_goes_on_beside_decisions,
+                mixed::a_released_server_ignores_the_history,
                 rolling::servers_are_upgraded_under_load,
                 services::services_in_data_directories_stay,
                 services::services_registered_after_a_downgrade_stay

@@ -55,7 +55,12 @@ pub(crate) const ROUTES: &[Route] = &[
 async fn put(call: &mut Call<'_>) -> Result<Response, Failure> {
     let cas = call.params.get("cas").map(|text| index("cas", text)).transpose()?;
     let body = call.body(BODY_MAX).await?;
-    let entry = ConfigEntry::parse(&body).map_err(|error| match error {
+    Ok(json(&write(call, &body, cas).await?, call.pretty()))
+}
+
+/// Checks and writes an entry. Returns whether the condition was met.
+pub(super) async fn write(call: &Call<'_>, body: &[u8], cas: Option<Index>) -> Result<bool, Failure> {
+    let entry = ConfigEntry::parse(body).map_err(|error| match error {
         EntryError::Decode(_) => Failure::BadRequest(error.to_string()),
         EntryError::Invalid(_) => Failure::Refused(error.to_string()),
     })?;
@@ -72,8 +77,15 @@ async fn put(call: &mut Call<'_>) -> Result<Response, Failure> {
     check_external(&call.api.cluster.registry(), &entry).map_err(|error| Failure::Refused(error.to_string()))?;
     check_chains(call, entry.kind(), entry.name(), Some(&entry))?;
     let body = String::from_utf8_lossy(&encode(&entry, false)).as_ref().into();
-    let outcome = call.api.cluster.propose(Command::ConfigSet { body, cas }).await?;
-    Ok(json(&(outcome == Outcome::ConditionMet(true)), call.pretty()))
+    let outcome = call.propose_recorded(Command::ConfigSet { body, cas }).await?;
+    Ok(outcome == Outcome::ConditionMet(true))
+}
+
+/// Deletes an entry that the caller may write. Returns whether the condition was met.
+pub(super) async fn remove(call: &Call<'_>, kind: EntryKind, name: &str, cas: Option<Index>) -> Result<bool, Failure> {
+    check_chains(call, kind, name, None)?;
+    Ok(call.propose_recorded(Command::ConfigDelete { kind, name: name.into(), cas }).await?
+        == Outcome::ConditionMet(true))
 }
 
 fn check_chains(call: &Call<'_>, kind: EntryKind, name: &str, entry: Option<&ConfigEntry>) -> Result<(), Failure> {
@@ -98,7 +110,7 @@ fn check_external(registry: &Registry, entry: &ConfigEntry) -> Result<(), Invali
 }
 
 /// Splits the path into kind and name.
-fn kind_and_name<'a>(call: &Call<'a>) -> (&'a str, &'a str) {
+pub(super) fn kind_and_name<'a>(call: &Call<'a>) -> (&'a str, &'a str) {
     call.rest.split_once('/').unwrap_or((call.rest, ""))
 }
 
@@ -135,16 +147,15 @@ async fn delete(call: &Call<'_>) -> Result<Response, Failure> {
     let (resource, guard) = guard(kind, name);
     call.permit(resource, guard, Level::Write)?;
     let cas = call.params.get("cas").map(|text| index("cas", text)).transpose()?;
-    check_chains(call, kind, name, None)?;
-    let outcome = call.api.cluster.propose(Command::ConfigDelete { kind, name: name.into(), cas }).await?;
+    let is_met = remove(call, kind, name, cas).await?;
     Ok(match cas {
         None => json(&serde_json::Map::new(), call.pretty()),
-        Some(_) => json(&(outcome == Outcome::ConditionMet(true)), call.pretty()),
+        Some(_) => json(&is_met, call.pretty()),
     })
 }
 
 /// The resource that needs write permission for an entry.
-fn guard(kind: EntryKind, name: &str) -> (Resource, &str) {
+pub(super) fn guard(kind: EntryKind, name: &str) -> (Resource, &str) {
     match kind {
         EntryKind::ServiceDefaults
         | EntryKind::ServiceResolver
@@ -168,7 +179,7 @@ fn guard(kind: EntryKind, name: &str) -> (Resource, &str) {
 }
 
 /// The resource that needs read permission for an entry; `None` for entries that every proxy needs.
-fn reading(kind: EntryKind, name: &str) -> Option<(Resource, &str)> {
+pub(super) fn reading(kind: EntryKind, name: &str) -> Option<(Resource, &str)> {
     match kind {
         EntryKind::ProxyDefaults | EntryKind::Mesh => None,
         EntryKind::IngressGateway | EntryKind::TerminatingGateway => Some((Resource::Service, name)),

@@ -42,7 +42,7 @@ pub(crate) const ROUTES: &[Route] = &[Route {
 }];
 
 /// Rejects a key that is too long.
-fn bounded(call: &Call<'_>) -> Result<(), Failure> {
+pub(super) fn bounded(call: &Call<'_>) -> Result<(), Failure> {
     let length = call.rest.len();
     if length > KEY_MAX {
         let text = format!("Invalid key: it is {length} bytes long; at most {KEY_MAX} are accepted");
@@ -214,7 +214,7 @@ fn cut<'a>(key: &'a str, prefix: usize, separator: &str) -> &'a str {
 }
 
 /// Rejects a request with more than one of these parameters.
-fn exclusive(call: &Call<'_>, names: &[&str]) -> Result<(), Failure> {
+pub(super) fn exclusive(call: &Call<'_>, names: &[&str]) -> Result<(), Failure> {
     if names.iter().filter(|name| call.params.has(name)).count() > 1 {
         // Sorted by name, as Go prints a query.
         let mut pairs: Vec<&str> = call.query.split('&').collect();
@@ -241,7 +241,7 @@ async fn put(call: &mut Call<'_>) -> Result<Response, Failure> {
         let session = session(text);
         let value = call.body(value_max).await?;
         // Boxed, so that other writes have a small state.
-        let held = Box::pin(call.api.cluster.acquire(key, value[..].into(), flags, session)).await?;
+        let held = Box::pin(call.api.cluster.acquire_by(call.author()?, key, value[..].into(), flags, session)).await?;
         return Ok(json(&held, call.pretty()));
     } else if let Some(text) = call.params.get("release") {
         KvCondition::Release(session(text))
@@ -250,7 +250,7 @@ async fn put(call: &mut Call<'_>) -> Result<Response, Failure> {
     };
     let value = call.body(value_max).await?[..].into();
     let command = Command::KvSet { key, value, flags, condition };
-    Ok(applied(call, call.api.cluster.propose(command).await?))
+    Ok(applied(call, call.propose_recorded(command).await?))
 }
 
 async fn delete(call: &Call<'_>) -> Result<Response, Failure> {
@@ -268,7 +268,7 @@ async fn delete(call: &Call<'_>) -> Result<Response, Failure> {
         let cas = call.params.get("cas").map(|text| index("cas", text)).transpose()?;
         Command::KvDelete { key, cas }
     };
-    Ok(applied(call, call.api.cluster.propose(command).await?))
+    Ok(applied(call, call.propose_recorded(command).await?))
 }
 
 fn applied(call: &Call<'_>, outcome: Outcome) -> Response {

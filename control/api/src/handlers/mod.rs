@@ -12,6 +12,7 @@ pub(crate) mod decisions;
 pub(crate) mod event;
 pub(crate) mod gateway;
 pub(crate) mod health;
+pub(crate) mod history;
 pub(crate) mod kv;
 pub(crate) mod operator;
 pub(crate) mod query;

@@ -77,8 +77,10 @@ async fn restore(call: &mut Call<'_>) -> Result<Response, Failure> {
 /// A registry can somewhat exceed its quota, and its snapshot must still be accepted.
 fn check_size(cluster: &Cluster, size: u64) -> Result<(), Failure> {
     let max = cluster.quota().max() * 2;
-    if size > max {
-        let text = format!("the snapshot has {size} bytes; at most {max} are accepted, twice limits.registry_max_size");
+    if size > max.saturating_add(cluster.registry().history_limits().bytes) {
+        let text = format!(
+            "the snapshot has {size} bytes; at most {max} are accepted, twice limits.registry_max_size, plus history.max_size"
+        );
         return Err(Failure::TooLarge(text));
     }
     Ok(())

@@ -1,6 +1,6 @@
 //! `/v1/traffic`: summaries of calls. The leader holds them, and other nodes pass requests on to it.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use callboard_node::traffic::{Selection, TrafficReport, report, validate};
 use callboard_proto::acl::{Level, Resource};
@@ -9,14 +9,11 @@ use callboard_proto::{CheckStatus, InstanceId, NodeName};
 use callboard_registry::Registry;
 use http::Method;
 
-use crate::relay::relay;
+use crate::relay::ask_leader;
 use crate::reply::{Failure, Response, json, mark_filtered};
 use crate::request::{BODY_MAX, Call};
 use crate::route::{Route, get, put};
 use crate::route_schema::*;
-
-/// How long the leader may take; after that the next summary is nearly due.
-const LEADER_WAIT: Duration = Duration::from_secs(4);
 
 const SELECTION: &[Parameter] = &[
     parameter("service", "Only the calls to this service, with its endpoints", Value::Text),
@@ -80,10 +77,4 @@ async fn write(call: &mut Call<'_>) -> Result<Response, Failure> {
     call.permit(Resource::Service, &summary.caller, Level::Write)?;
     let receipt = call.api.traffic.lock().put(summary, Instant::now());
     Ok(json(&receipt, call.pretty()))
-}
-
-async fn ask_leader(call: &mut Call<'_>, method: Method) -> Result<Response, Failure> {
-    let target = format!("{}?{}", call.route, call.query);
-    let answer = tokio::time::timeout(LEADER_WAIT, relay(call, method, &target)).await;
-    answer.unwrap_or(Err(Failure::Cluster(callboard_cluster::Error::NoLeader)))
 }

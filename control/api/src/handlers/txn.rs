@@ -74,7 +74,7 @@ async fn txn(call: &mut Call<'_>) -> Result<Response, Failure> {
     } else {
         let outcome = match &view {
             Some(view) => view.registry.transact(&ops),
-            None => call.api.cluster.transact(ops).await?,
+            None => call.api.cluster.transact_by(call.author()?, ops).await?,
         };
         outcome.map_err(|faults| {
             faults.into_iter().map(|fault| TxnFault { op: positions[fault.op], ..fault }).collect::<Vec<_>>()

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use callboard_node::scheduled_snapshots::SnapshotReport;
 use callboard_node::telemetry::RejectionReport;
 use serde_json::Value;
 
@@ -27,6 +28,8 @@ pub(super) struct NodeFacts {
     pub(super) host: Sight<Value>,
     /// What xDS clients have rejected; `None` if the node does not have the route.
     pub(super) rejections: Option<Sight<RejectionReport>>,
+    /// The leader's scheduled snapshots; `None` if it does not have the route.
+    pub(super) snapshots: Option<Sight<SnapshotReport>>,
     /// Its metrics as Prometheus text.
     pub(super) metrics: Option<String>,
     /// The DNS response for the node's own service; none if it has no DNS server, or its port is unknown.
@@ -50,12 +53,13 @@ impl NodeFacts {
 /// # Errors
 /// If the node cannot be reached any more.
 pub(super) async fn examine(flags: &ClientFlags, api: &Api, host: Option<&str>) -> Result<NodeFacts, Failure> {
-    let (own, token, registered, host_info, rejections) = tokio::try_join!(
+    let (own, token, registered, host_info, rejections, snapshots) = tokio::try_join!(
         api.look::<Value>(Target::new("/v1/agent/self")),
         api.look(Target::new("/v1/acl/token/self")),
         api.look(Target::new("/v1/agent/services")),
         api.look(Target::new("/v1/agent/host")),
         api.look_if_known(Target::new("/v1/xds/rejections")),
+        api.look_if_known(Target::new("/v1/operator/snapshots")),
     )?;
     let name = own.value().and_then(|own| own["Config"]["NodeName"].as_str()).map(str::to_owned);
     let catalogued = match &name {
@@ -71,6 +75,7 @@ pub(super) async fn examine(flags: &ClientFlags, api: &Api, host: Option<&str>) 
         catalogued,
         host: host_info,
         rejections,
+        snapshots,
         // Missing metrics are not a problem of the node.
         metrics: metrics.ok().map(|answer| String::from_utf8_lossy(&answer.body).into_owned()),
         dns: None,

@@ -5,7 +5,7 @@ use clap::{Args, Subcommand};
 use serde_json::Value;
 
 use super::keys::{self, value, without_leading_slash};
-use super::{bulk, diff, edit, put, rename, tree};
+use super::{bulk, diff, edit, put, rename, tree, versions};
 use crate::client::{ClientFlags, Target, decode};
 use crate::error::{CommandResult, Failure, Kind};
 use crate::output::{print_line, write_value};
@@ -33,6 +33,8 @@ enum KvCommand {
     Edit(edit::Edit),
     Diff(diff::Diff),
     Move(rename::Move),
+    #[command(flatten)]
+    Versions(versions::VersionCommand),
 }
 
 #[derive(Debug, Args)]
@@ -87,6 +89,7 @@ pub(crate) async fn run(kv: Kv) -> CommandResult {
         KvCommand::Edit(edit) => edit::run(edit).await,
         KvCommand::Diff(diff) => diff::run(diff).await,
         KvCommand::Move(flags) => rename::run(flags).await,
+        KvCommand::Versions(command) => versions::run(command).await,
     }
 }
 

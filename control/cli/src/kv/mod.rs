@@ -1,4 +1,4 @@
-//! `kv`: read, write, compare, move, delete, export and import keys.
+//! `kv`: read, write, compare, move, restore, delete, export and import keys.
 
 mod bulk;
 mod command;
@@ -8,5 +8,6 @@ mod keys;
 mod put;
 mod rename;
 mod tree;
+mod versions;
 
 pub(crate) use command::{Kv, run};

@@ -59,6 +59,7 @@ pub(super) struct StateGauges {
     pub(super) services: Gauge,
     size: Gauge<u64, AtomicU64>,
     quota: Gauge<u64, AtomicU64>,
+    history: Gauge<u64, AtomicU64>,
     pub(super) waiters: Gauge,
     presences: Gauge<u64, AtomicU64>,
     pub(super) wakeups: Counter,
@@ -209,6 +210,7 @@ impl StateGauges {
         series.register("catalog_services", "Services in the registry", self.services.clone());
         series.register("registry_size_bytes", "Size of the registry, as the quota counts it", self.size.clone());
         series.register("registry_quota_bytes", "Quota of the registry", self.quota.clone());
+        series.register("history_size_bytes", "Size of the versions of keys and config entries", self.history.clone());
         series.register("watch_waiters", "Blocked reads", self.waiters.clone());
         series.register("watch_wakeups", "Readers woken by a change", self.wakeups.clone());
         series.register("presences", "Processes whose end this leader would notice", self.presences.clone());
@@ -239,6 +241,7 @@ impl StateGauges {
         self.nodes.set(count(registry.nodes().count()));
         self.services.set(count(registry.services().count()));
         self.size.set(cluster.quota().size(&registry));
+        self.history.set(registry.history_bytes());
         self.quota.set(cluster.quota().max());
         set(&self.wakeups, cluster.hub().wakeups());
         for (record_type, code, count) in dns.queries() {

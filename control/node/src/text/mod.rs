@@ -3,3 +3,4 @@
 pub mod encoding;
 pub mod mask;
 pub mod printable;
+pub mod timestamp;

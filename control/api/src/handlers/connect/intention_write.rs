@@ -52,7 +52,7 @@ async fn edit(call: &Call<'_>, destination: &str, change: &Edit<'_>) -> Result<(
             let body = String::from_utf8_lossy(&encode(&entry, false)).as_ref().into();
             Command::ConfigSet { body, cas: Some(seen) }
         };
-        if call.api.cluster.propose(command).await? == Outcome::ConditionMet(true) {
+        if call.propose_recorded(command).await? == Outcome::ConditionMet(true) {
             return Ok(());
         }
     }

@@ -6,6 +6,7 @@ mod cluster;
 mod connection;
 mod node;
 mod service;
+mod snapshots;
 mod xds;
 
 use std::time::SystemTime;
@@ -28,6 +29,7 @@ pub(super) fn judge(facts: &Facts) -> Findings {
     }
     if let Some(node) = &facts.node {
         node::judge(&mut findings, node);
+        snapshots::judge(&mut findings, node);
         if let Some(rejections) = &node.rejections {
             xds::judge(&mut findings, rejections);
         }

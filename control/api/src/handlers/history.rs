@@ -1,0 +1,286 @@
+//! `/v1/history/…`: lists, restores and purges versions of keys and config entries.
+//!
+//! A rollback is an ordinary conditional write of an old value, with the permissions and checks of one.
+
+use std::sync::Arc;
+
+use callboard_cluster::View;
+use callboard_cluster::acl::Access;
+use callboard_node::history::{RolledBack, VersionShown};
+use callboard_proto::Index;
+use callboard_proto::acl::{Level, Resource};
+use callboard_proto::api::query::Consistency;
+use callboard_proto::config_entry::EntryKind;
+use callboard_proto::text::Text;
+use callboard_registry::{Command, Content, KvCondition, KvVerb, Note, Outcome, Registry, Subject, TxnOp, Version};
+
+use super::{config_entry, kv};
+use crate::input::index;
+use crate::read_headers::stamp;
+use crate::reply::{self, Failure, Response, json};
+use crate::request::Call;
+use crate::route::{Route, delete, get, put};
+use crate::route_schema::{Body, CAS, MODES, Parameter, Value, one_of, parameter, schema_of};
+
+const OF_KEYS: &str = "/v1/history/kv/";
+const VERSION: &[Parameter] = &[parameter("version", "The version; for a tree, that of its deletion", Value::Number)];
+const DELETED: &[Parameter] = &[parameter("deleted", "List what is deleted below this prefix", Value::Flag)];
+const TREE: &[Parameter] = &[parameter("recurse", "Apply to all keys with this prefix", Value::Flag)];
+/// A tree is restored in transactions of about this size, in bytes.
+const TRANSACTION_BYTES: usize = 512 * 1024;
+
+pub(crate) const ROUTES: &[Route] = &[
+    Route {
+        path: OF_KEYS,
+        operations: &[
+            get("List the versions of a key, or read one", |call| Box::pin(read(call)))
+                .extension()
+                .of("key")
+                .with(&[MODES, VERSION, DELETED])
+                .returns(one_of::<Vec<VersionShown>, VersionShown>()),
+            put("Roll a key back, or restore a deleted tree", |call| Box::pin(roll_back(call)))
+                .extension()
+                .of("key")
+                .with(&[VERSION, CAS, TREE])
+                .accepts(Body::Empty)
+                .returns(schema_of::<RolledBack>()),
+            delete("Purge the old versions of a key", |call| Box::pin(purge(call)))
+                .extension()
+                .of("key")
+                .with(&[TREE])
+                .returns(schema_of::<bool>()),
+        ],
+    },
+    Route {
+        path: "/v1/history/config/",
+        operations: &[
+            get("List the versions of a config entry, or read one", |call| Box::pin(read(call)))
+                .extension()
+                .at_primary()
+                .of("entry")
+                .with(&[MODES, VERSION, DELETED])
+                .returns(one_of::<Vec<VersionShown>, VersionShown>()),
+            put("Roll a config entry back", |call| Box::pin(roll_back(call)))
+                .extension()
+                .at_primary()
+                .of("entry")
+                .with(&[VERSION, CAS])
+                .accepts(Body::Empty)
+                .returns(schema_of::<RolledBack>()),
+            delete("Purge the old versions of a config entry", |call| Box::pin(purge(call)))
+                .extension()
+                .at_primary()
+                .of("entry")
+                .returns(schema_of::<bool>()),
+        ],
+    },
+];
+
+async fn read(call: &Call<'_>) -> Result<Response, Failure> {
+    kv::exclusive(call, &["deleted", "version"])?;
+    let (options, access) = (call.read_options()?, call.access()?);
+    let lists_deleted = call.params.has("deleted");
+    let subject = if lists_deleted { listed_prefix(call, &access)? } else { permitted(call, Level::Read)? };
+    let view = view(call, options.consistency).await?;
+    let mut response = if lists_deleted {
+        let found = deletions(&view.registry, &subject).filter(|deletion| may_read(&access, deletion.subject));
+        let shown: Vec<_> = found.map(|deletion| VersionShown::of(deletion.subject, &deletion.version, true)).collect();
+        json(&shown, call.pretty())
+    } else {
+        let versions = view.registry.versions(&subject);
+        let newest = versions.last().map(|last| last.index);
+        let show = |version: &Arc<Version>| VersionShown::of(&subject, version, Some(version.index) == newest);
+        match number(call, "version")? {
+            None => json(&versions.iter().rev().map(show).collect::<Vec<_>>(), call.pretty()),
+            wanted => {
+                let version = find(&subject, &versions, wanted)?;
+                json(&show(version).with_value(version), call.pretty())
+            }
+        }
+    };
+    stamp(&mut response, view.registry.index(), &view, &options);
+    if access.left_out() {
+        reply::mark_filtered(&mut response);
+    }
+    Ok(response)
+}
+
+async fn roll_back(call: &Call<'_>) -> Result<Response, Failure> {
+    call.refuse_unknown("undo the last change")?;
+    kv::exclusive(call, &["recurse", "cas"])?;
+    if call.params.has("recurse") {
+        return restore_tree(call).await;
+    }
+    let (subject, cas) = (permitted(call, Level::Write)?, number(call, "cas")?);
+    let registry = view(call, Consistency::Leader).await?.registry;
+    let (versions, key) = (registry.versions(&subject), subject.name().clone());
+    let version = find(&subject, &versions, number(call, "version")?)?;
+    let present = match subject.entry() {
+        Some((kind, name)) => registry.config(kind, name).map(|row| row.modified),
+        None => registry.kv_get(&key).map(|row| row.modified),
+    };
+    let cas = cas.or(present).unwrap_or(Index::ZERO);
+    let is_written = match (subject.entry(), version.content.clone()) {
+        (Some(_), Some(content)) => config_entry::write(call, &content.value, Some(cas)).await?,
+        (Some((kind, name)), None) => config_entry::remove(call, kind, name, Some(cas)).await?,
+        (None, content) => {
+            let command = match content {
+                Some(Content { value, flags }) => {
+                    Command::KvSet { key, value, flags, condition: KvCondition::Cas(cas) }
+                }
+                None => Command::KvDelete { key, cas: Some(cas) },
+            };
+            call.propose_recorded(command).await? == Outcome::ConditionMet(true)
+        }
+    };
+    if !is_written {
+        return Err(Failure::Conflict(format!("{:?} was changed meanwhile; nothing was written", subject.name())));
+    }
+    Ok(json(&RolledBack { keys: vec![subject.name().clone()], version: version.index.0, missing: 0 }, call.pretty()))
+}
+
+/// Restores the keys that one write deleted, unless they were written since.
+async fn restore_tree(call: &Call<'_>) -> Result<Response, Failure> {
+    let (prefix, wanted) = (writable_prefix(call)?, number(call, "version")?);
+    let registry = view(call, Consistency::Leader).await?.registry;
+    let mut found: Vec<Deletion<'_>> = deletions(&registry, &prefix).collect();
+    let wanted = wanted.or(found.iter().map(|deletion| deletion.version.index).max());
+    found.retain(|deletion| Some(deletion.version.index) == wanted);
+    let Some(Deletion { version, .. }) = found.first() else {
+        let of = wanted.map(|index| format!(" by version {index}")).unwrap_or_default();
+        return Err(Failure::NotFound(format!("the history has no key below {:?} that is deleted{of}", call.rest)));
+    };
+    let missing = version.deleted.saturating_sub(registry.kept_of_deletion(version.index));
+    let keys: Vec<Text> = found.iter().map(|deletion| deletion.subject.name().clone()).collect();
+    let mut restored = 0;
+    for ops in transactions(&found) {
+        let count = ops.len();
+        let progress =
+            || format!("{restored} of {} keys are restored; repeat with version {}", keys.len(), version.index);
+        match call.propose_recorded(Command::Txn(ops)).await {
+            Ok(Outcome::Txn(Ok(_))) => restored += count,
+            Ok(_) => return Err(Failure::Conflict(format!("a key was written meanwhile; {}", progress()))),
+            Err(failure) if restored == 0 => return Err(failure),
+            Err(failure) => return Err(Failure::Refused(format!("{failure}; at least {}", progress()))),
+        }
+    }
+    Ok(json(&RolledBack { keys, version: version.index.0, missing }, call.pretty()))
+}
+
+/// The writes that create deleted keys again, in groups that fit into a log entry.
+fn transactions(deletions: &[Deletion<'_>]) -> Vec<Vec<TxnOp>> {
+    let (mut all, mut bytes) = (Vec::<Vec<TxnOp>>::new(), 0);
+    for Deletion { subject, content: Content { value, flags }, .. } in deletions {
+        let size = size_of::<TxnOp>() + subject.name().len() + value.len();
+        let verb = KvVerb::Set { value: value.clone(), flags: *flags, condition: KvCondition::Cas(Index::ZERO) };
+        let op = TxnOp::Kv(subject.name().clone(), verb);
+        bytes += size;
+        match all.last_mut() {
+            Some(ops) if bytes <= TRANSACTION_BYTES => ops.push(op),
+            _ => {
+                all.push(vec![op]);
+                bytes = size;
+            }
+        }
+    }
+    all
+}
+
+async fn purge(call: &Call<'_>) -> Result<Response, Failure> {
+    call.refuse_unknown("purge every old version")?;
+    let is_prefix = call.params.has("recurse");
+    let subject = if is_prefix { writable_prefix(call)? } else { permitted(call, Level::Write)? };
+    call.api.cluster.propose(Command::of_note(Note::Purge { subject, is_prefix })).await?;
+    Ok(json(&true, call.pretty()))
+}
+
+async fn view(call: &Call<'_>, consistency: Consistency) -> Result<View, Failure> {
+    let view = call.api.cluster.query(consistency).await?;
+    match view.registry.history_limits().is_enabled() {
+        true => Ok(view),
+        false => Err(Failure::BadRequest("the history is off: the leader has history.enabled = false".to_owned())),
+    }
+}
+
+fn number(call: &Call<'_>, name: &'static str) -> Result<Option<Index>, Failure> {
+    call.params.get(name).map(|text| index(name, text)).transpose()
+}
+
+/// A version by its index, or the one before the last change.
+fn find<'v>(subject: &Subject, all: &'v [Arc<Version>], wanted: Option<Index>) -> Result<&'v Arc<Version>, Failure> {
+    let (found, which) = match wanted {
+        Some(index) => (all.iter().find(|version| version.index == index), format!("version {index}")),
+        None => (all.iter().nth_back(1), "earlier version".to_owned()),
+    };
+    found.ok_or_else(|| Failure::NotFound(format!("the history has no {which} of {:?}", subject.name())))
+}
+
+/// A deleted key or entry, with what it held.
+struct Deletion<'a> {
+    subject: &'a Subject,
+    version: Arc<Version>,
+    content: Content,
+}
+
+fn deletions<'a>(registry: &'a Registry, prefix: &'a Subject) -> impl Iterator<Item = Deletion<'a>> {
+    registry.history_under(prefix).filter_map(|subject| {
+        let mut versions = registry.versions(subject);
+        let version = versions.pop().filter(|last| last.content.is_none())?;
+        Some(Deletion { subject, version, content: versions.pop()?.content.clone()? })
+    })
+}
+
+/// The key or entry in the path, if the caller has the permission on it.
+fn permitted(call: &Call<'_>, level: Level) -> Result<Subject, Failure> {
+    kv::bounded(call)?;
+    if call.route == OF_KEYS {
+        let key = call.argument("Missing key name")?;
+        call.permit(Resource::Key, key, level)?;
+        return Ok(Subject::Key(key.into()));
+    }
+    let (kind, name) = config_entry::kind_and_name(call);
+    if name.is_empty() {
+        return Err(Failure::BadRequest("Must provide both a kind and name".to_owned()));
+    }
+    let kind = parse_kind(kind)?;
+    let guard =
+        if level == Level::Read { config_entry::reading(kind, name) } else { Some(config_entry::guard(kind, name)) };
+    if let Some((resource, name)) = guard {
+        call.permit(resource, name, level)?;
+    }
+    Ok(Subject::config(kind, name))
+}
+
+fn parse_kind(kind: &str) -> Result<EntryKind, Failure> {
+    kind.parse::<EntryKind>().map_err(|error| Failure::BadRequest(error.to_string()))
+}
+
+fn writable_prefix(call: &Call<'_>) -> Result<Subject, Failure> {
+    kv::bounded(call)?;
+    if call.route != OF_KEYS {
+        return Err(Failure::BadRequest("recurse applies to keys only".to_owned()));
+    }
+    call.access()?.permit_all_under(Resource::Key, call.rest, Level::Write)?;
+    Ok(Subject::Key(call.rest.into()))
+}
+
+fn listed_prefix(call: &Call<'_>, access: &Access) -> Result<Subject, Failure> {
+    if call.route != OF_KEYS {
+        return match config_entry::kind_and_name(call) {
+            ("", _) => Ok(Subject::Config(Text::default())),
+            (kind, name) => Ok(Subject::config(parse_kind(kind)?, name)),
+        };
+    }
+    if access.needs_key_list() {
+        access.permit(Resource::Key, call.rest, Level::List)?;
+    }
+    Ok(Subject::Key(call.rest.into()))
+}
+
+fn may_read(access: &Access, subject: &Subject) -> bool {
+    let guard = match subject.entry() {
+        Some((kind, name)) => config_entry::reading(kind, name),
+        None => Some((Resource::Key, &**subject.name())),
+    };
+    guard.is_none_or(|(resource, name)| access.allows(resource, name, Level::Read))
+}

@@ -1,0 +1,168 @@
+//! What `history`, `diff`, `rollback` and `purge` do, for keys and for config entries.
+
+use callboard_node::history::{RolledBack, VersionAction, VersionShown};
+use clap::Args;
+use serde_json::Value;
+
+use crate::client::{Api, Target, decode};
+use crate::confirm::Consent;
+use crate::error::{CommandResult, Failure, Kind, PROBLEMS_FOUND};
+use crate::flags::ListFlag;
+use crate::output::{cells, pretty, print_line, table, write, write_value};
+use crate::unified_diff::{self, Compared};
+
+const OF_KEYS: &str = "/v1/history/kv/";
+const READING: &str = "Error reading the history";
+
+#[derive(Debug, Args)]
+pub(crate) struct Listing {
+    /// Print the value of this version
+    #[arg(long, value_name = "VERSION")]
+    version: Option<u64>,
+    /// List what is deleted and can be restored
+    #[arg(long, conflicts_with = "version")]
+    deleted: bool,
+    #[command(flatten)]
+    shape: ListFlag,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Span {
+    /// The older version [default: the one before -to]
+    #[arg(long, value_name = "VERSION")]
+    from: Option<u64>,
+    /// The newer version [default: the newest]
+    #[arg(long, value_name = "VERSION")]
+    to: Option<u64>,
+}
+
+/// The versions of a key, a prefix or a config entry.
+pub(crate) struct History {
+    api: Api,
+    route: &'static str,
+    name: String,
+}
+
+impl History {
+    pub(crate) fn of_key(api: Api, key: &str) -> History {
+        History { api, route: OF_KEYS, name: key.to_owned() }
+    }
+
+    pub(crate) fn of_entry(api: Api, kind: &str, name: &str) -> History {
+        let name = if kind.is_empty() { String::new() } else { format!("{kind}/{name}") };
+        History { api, route: "/v1/history/config/", name }
+    }
+
+    /// Lists versions, or prints one.
+    pub(crate) async fn show(&self, listing: &Listing) -> CommandResult {
+        let versions = match listing.version {
+            Some(version) if listing.shape.is_data() => vec![self.version(version).await?],
+            Some(version) => {
+                let deletion =
+                    || Failure::new(Kind::NotFound, format!("version {version} is a deletion, without a value"));
+                let (value, _) = self.value(version).await?.ok_or_else(deletion)?;
+                return write_value(&[&value[..], b"\n"].concat()).map(|()| 0);
+            }
+            None if listing.deleted => self.api.json(READING, self.target(None).flag("deleted", true)).await?,
+            None => self.versions().await?,
+        };
+        if listing.shape.is_data() {
+            let name = |row: &VersionShown| if listing.deleted { row.key.to_string() } else { row.version.to_string() };
+            return listing.shape.print(&versions, versions.iter().map(name)).map(|()| 0);
+        }
+        let mut lines = vec![cells(["Version", "Time", if listing.deleted { "Deleted" } else { "Change" }, "Token"])];
+        lines.extend(versions.iter().map(|row| line(row, listing.deleted)));
+        write(table(&lines).as_bytes()).map(|()| 0)
+    }
+
+    /// Compares two versions.
+    pub(crate) async fn diff(&self, span: &Span) -> CommandResult {
+        let versions = self.versions().await?;
+        let to = span.to.unwrap_or(versions[0].version);
+        let from = span.from.or(versions.iter().map(|row| row.version).find(|version| *version < to));
+        let from = from.ok_or_else(|| {
+            Failure::new(Kind::NotFound, format!("the history has no version of {:?} before {to}", self.name))
+        })?;
+        let (old, new) = (self.value(from).await?, self.value(to).await?);
+        let [from, to] = [from, to].map(|version| format!("{} (version {version})", self.name));
+        Ok(if unified_diff::print((&from, old.as_ref()), (&to, new.as_ref()))? { PROBLEMS_FOUND } else { 0 })
+    }
+
+    /// Writes an old version again, or restores a deleted tree.
+    pub(crate) async fn roll_back(&self, version: Option<u64>, is_tree: bool) -> CommandResult {
+        let doing = format!("Error rolling back {}", self.name);
+        let response = self.api.put(&doing, self.target(version).flag("recurse", is_tree), "").await;
+        let RolledBack { keys, version, missing } = decode(&doing, &response.map_err(|error| self.with_hint(error))?)?;
+        if !is_tree {
+            return print_line(format!("Rolled {} back to version {version}", self.name)).map(|()| 0);
+        }
+        keys.iter().try_for_each(|key| print_line(format!("Restored: {key}")))?;
+        if missing > 0 {
+            let text = format!("the history lacks {missing} of the keys that version {version} deleted");
+            return Err(
+                Failure::new(Kind::Partial, text).hint("only a snapshot has them; history.max_size bounds the history")
+            );
+        }
+        Ok(0)
+    }
+
+    /// Deletes the old versions.
+    pub(crate) async fn purge(&self, is_tree: bool, consent: &Consent) -> CommandResult {
+        let what = if is_tree { format!("all keys that begin with {:?}", self.name) } else { self.name.clone() };
+        if !is_tree {
+            // A mistyped name must not pass for a purged secret.
+            self.versions().await?;
+        }
+        consent.require(&format!("Delete the old versions of {what} permanently?"))?;
+        self.api.delete("Error purging the history", self.target(None).flag("recurse", is_tree)).await?;
+        print_line(format!("Purged the old versions of {what}")).map(|()| 0)
+    }
+
+    fn target(&self, version: Option<u64>) -> Target {
+        Target::of(self.route, &self.name).maybe("version", version.map(|version| version.to_string()).as_deref())
+    }
+
+    /// At least one version, newest first.
+    async fn versions(&self) -> Result<Vec<VersionShown>, Failure> {
+        let versions: Vec<VersionShown> = self.api.json(READING, self.target(None)).await?;
+        if versions.is_empty() {
+            let text = format!("the history has no version of {:?}", self.name);
+            return Err(self.with_hint(Failure::new(Kind::NotFound, text)));
+        }
+        Ok(versions)
+    }
+
+    async fn version(&self, version: u64) -> Result<VersionShown, Failure> {
+        self.api.json(READING, self.target(Some(version))).await
+    }
+
+    /// The value of a version, with an entry in indented lines; `None` for a deletion.
+    async fn value(&self, version: u64) -> Result<Option<Compared>, Failure> {
+        let invalid = |error: &dyn std::error::Error| Failure::caused_by(Kind::Failed, READING, error);
+        let row = self.version(version).await?;
+        let Some(bytes) = row.bytes().map_err(|error| invalid(&error))? else { return Ok(None) };
+        if self.route == OF_KEYS {
+            return Ok(Some((bytes, Some(row.flags))));
+        }
+        let entry: Value = serde_json::from_slice(&bytes).map_err(|error| invalid(&error))?;
+        Ok(Some((pretty(&entry)?.into_bytes(), None)))
+    }
+
+    fn with_hint(&self, failure: Failure) -> Failure {
+        match failure.kind {
+            Kind::NotFound if self.route == OF_KEYS => failure
+                .hint("`callboard kv history -deleted` lists deleted keys; `kv rollback -recurse` restores a tree"),
+            _ => failure,
+        }
+    }
+}
+
+fn line(row: &VersionShown, shows_key: bool) -> Vec<String> {
+    let change = match row.action {
+        _ if shows_key => row.key.to_string(),
+        VersionAction::Delete => "deleted".to_owned(),
+        VersionAction::Set => format!("set, {} B{}", row.size, if row.current { " (current)" } else { "" }),
+    };
+    let token = if row.accessor.is_empty() { "-".to_owned() } else { format!("{} {}", row.accessor, row.description) };
+    vec![row.version.to_string(), row.time.as_deref().unwrap_or("not recorded").to_owned(), change, token]
+}

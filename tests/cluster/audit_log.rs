@@ -1,0 +1,64 @@
+//! The audit log of a client agent, and of the server behind it.
+
+use callboard_tests::member::{LONG, Member, text, wait_for_leader};
+use callboard_tests::node::MANAGEMENT;
+use callboard_tests::wait;
+use serde_json::{Value, json};
+
+use crate::readable_secrets::ask;
+
+#[test]
+fn writes_and_refusals_are_logged_without_secrets_and_values() {
+    let directory = tempfile::tempdir().unwrap();
+    let file = |name: &str| directory.path().join(format!("audit/{name}.json"));
+    let start = |name: &str, flags: &[&str]| {
+        let acl = json!({"enabled": true, "default_policy": "deny", "tokens": {"initial_management": MANAGEMENT}});
+        Member::configured(
+            name,
+            directory.path(),
+            flags,
+            &json!({"acl": acl, "audit_log": {"path": file(name)}}).to_string(),
+        )
+    };
+    let server = start("server", &["-server", "-bootstrap"]);
+    let own = wait::until("the management token to exist", LONG, || {
+        Some(ask(&server, "GET", "/v1/agent/self", b"")).filter(|reply| reply.status == 200)
+    });
+    let agent = start("agent", &["-retry-join", &format!("127.0.0.1:{}", own.json()["Member"]["Port"])]);
+    wait_for_leader(&agent);
+    let token = ask(&server, "PUT", "/v1/acl/token", br#"{"Policies": [{"Name": "global-management"}]}"#).ok().json();
+    let secret = text(&token["SecretID"]);
+    let entry = r#"{"Kind": "service-defaults", "Name": "web", "Meta": {"a": "hunter2"}}"#;
+    let (known, anonymous) = (Some(&*secret), None);
+    let requests = [
+        (anonymous, "PUT", &*format!("/v1/kv/a%22b?token={secret}"), "hunter2", "/v1/kv/ a\"b [] 200 ok"),
+        (known, "PUT", "/v1/kv/a?cas=9&hunter2", "hunter2", "/v1/kv/ a [\"cas\"] 200 conflict"),
+        (known, "GET", "/v1/kv/?recurse", "", ""),
+        (known, "GET", "/v1/kv/missing", "", ""),
+        (anonymous, "GET", "/v1/kv/a", "", "/v1/kv/ a [] 403 refused"),
+        (Some("hunter2"), "DELETE", "/v1/kv/?recurse", "", "/v1/kv/  [\"recurse\"] 403 refused"),
+        (known, "PUT", "/v1/config", entry, "/v1/config service-defaults/web [] 200 ok"),
+        (anonymous, "GET", &format!("/v1/acl/token/{secret}"), "", "/v1/acl/token/ <hidden> [] 403 refused"),
+        (known, "PUT", &format!("/v1/acl/destroy/{secret}"), "", "  [] 404 refused"),
+        (known, "PUT", "/v1/agent/service/register", r#"{"Name": "db"}"#, "/v1/agent/service/register db [] 200 ok"),
+    ];
+    for (token, method, path, body, _) in requests {
+        agent.http.request_as(token, method, path, body.as_bytes()).unwrap();
+    }
+    let [at_agent, at_server] = ["agent", "server"].map(|name| {
+        let log = std::fs::read_to_string(file(name)).unwrap();
+        assert!([&secret, MANAGEMENT, "hunter2"].iter().all(|hidden| !log.contains(hidden)), "{log}");
+        log.lines().map(|line| serde_json::from_str(line).unwrap()).collect::<Vec<Value>>()
+    });
+    let summary = |line: &Value| {
+        let [route, target, result] =
+            ["route", "target", "result"].map(|field| line[field].as_str().unwrap_or_default());
+        format!("{route} {target} {} {} {result}", line["parameters"], line["status"])
+    };
+    let expected: Vec<_> = requests.iter().map(|request| request.4).filter(|line| !line.is_empty()).collect();
+    assert_eq!(at_agent.iter().map(summary).collect::<Vec<_>>(), expected);
+    assert_eq!((&at_agent[0]["accessor"], &at_agent[0]["caller"]), (&token["AccessorID"], &json!("127.0.0.1")));
+    assert_eq!(at_agent[3]["accessor"], Value::Null);
+    let relayed = at_server.iter().find(|line| summary(line) == expected[0]).unwrap();
+    assert_eq!((&relayed["accessor"], &relayed["via"]), (&token["AccessorID"], &json!("agent")));
+}
