@@ -9,6 +9,7 @@ mod fresh_system;
 mod manual;
 mod migration;
 mod packages;
+mod pages;
 mod quickstart;
 mod secure_cluster;
 mod shell;

@@ -23,6 +23,7 @@
 //! | `failing_service` | a service whose calls fail, and a sidecar that calls it |
 //! | `needs` | other software that a test requires |
 //! | `port`, `seed`, `tls` | free ports, the seed of randomized tests, certificates |
+//! | `sources` | the files of the workspace |
 //! | `usage` | memory and CPU time of a process |
 //!
 //! It is blocking, because suites read sockets byte by byte.
@@ -51,6 +52,7 @@ pub mod process;
 pub mod seed;
 pub mod servers;
 pub mod silent_host;
+pub mod sources;
 pub mod tls;
 pub mod usage;
 pub mod wait;

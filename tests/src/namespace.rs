@@ -5,7 +5,10 @@
 use std::path::Path;
 use std::process::Command;
 
+use rustix::process::{Pid, Signal, kill_process};
+
 use crate::needs;
+use crate::process::succeed;
 
 /// The namespace.
 #[derive(Debug)]
@@ -31,6 +34,15 @@ impl Namespace {
     #[must_use]
     pub fn name(&self) -> &str {
         &self.name
+    }
+
+    /// Kills the processes in the namespace, also those that have left the process group of their parent.
+    pub fn kill_processes(&self) {
+        let listed = succeed(Command::new("ip").args(["netns", "pids", &self.name]));
+        for pid in listed.lines().filter_map(|line| Pid::from_raw(line.parse().ok()?)) {
+            // Fails if the process has ended meanwhile.
+            let _ = kill_process(pid, Signal::KILL);
+        }
     }
 
     /// Returns a command that runs a program in the namespace. Its process id is that of the program.

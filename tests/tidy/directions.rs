@@ -4,9 +4,8 @@
 use std::process::Command;
 
 use callboard_tests::binaries::workspace;
+use callboard_tests::sources::sources;
 use serde_json::Value;
-
-use crate::sources::sources;
 
 /// The packages of the workspace in layers. A package depends only on those of earlier layers, except for its own tests.
 const LAYERS: [&[&str]; 6] = [

@@ -1,7 +1,9 @@
 //! Counts lines of code, so that the growth of a package is seen. A crate of the control node has a limit.
 #![allow(clippy::print_stdout, reason = "the suite prints figures")]
 
-use crate::sources::{PACKAGES, sources};
+use callboard_tests::sources::sources;
+
+use crate::sources::PACKAGES;
 
 /// A crate that grows beyond this has more than one job.
 const CONTROL_CRATE_MAX: usize = 15_000;

@@ -3,10 +3,9 @@
 use std::collections::BTreeMap;
 
 use callboard_tests::binaries::workspace;
+use callboard_tests::sources::sources;
 use syn::visit::Visit;
 use syn::{BinOp, Expr, ExprLit, ItemConst, Lit, Type};
-
-use crate::sources::sources;
 
 const UNITS: [(&str, u64); 8] =
     [("", 1), ("bytes", 1), ("KiB", 1 << 10), ("MiB", 1 << 20), ("GiB", 1 << 30), ("s", 1), ("min", 60), ("h", 3600)];

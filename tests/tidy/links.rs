@@ -5,8 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use callboard_tests::binaries::workspace;
-
-use crate::sources::sources;
+use callboard_tests::sources::sources;
 
 const INDEX: &str = "control/docs/README.md";
 
