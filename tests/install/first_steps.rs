@@ -8,6 +8,8 @@ use std::time::Duration;
 use callboard_tests::namespace::Namespace;
 use callboard_tests::{binaries, consul, needs, wait};
 
+use crate::pages::page::Page;
+use crate::pages::run::shows;
 use crate::shell::{Session, commands};
 
 const LIMIT: Duration = Duration::from_secs(60);
@@ -26,8 +28,8 @@ fn prepare(folder: &Path) {
     fs::set_permissions(cargo, fs::Permissions::from_mode(0o755)).expect("setting the mode succeeds");
 }
 
-/// Pastes the commands of a page, and waits for lines in the log, of which each is given by its parts.
-fn paste(page: &str, listings: usize, lines: &[&[&str]]) {
+/// Pastes the commands of a page, and waits for the log lines that it shows.
+fn paste(page: &str, listings: usize) {
     let bash = needs::program("bash");
     needs::program("curl");
     let (stop, steps) = commands(page).split_last().map(|(stop, steps)| (*stop, steps.concat())).expect("commands");
@@ -47,10 +49,11 @@ fn paste(page: &str, listings: usize, lines: &[&[&str]]) {
     };
     printed("all steps done");
     assert!(shell.stdout().matches("Directory listing for /").count() >= listings, "{}", shell.stdout());
-    for parts in lines {
-        wait::until_true(&format!("a line with {parts:?} in the log"), LIMIT, || {
-            shell.stderr().lines().any(|line| parts.iter().all(|part| line.contains(part)))
-        });
+    let mut shown = Page::parse("", page).blocks;
+    shown.retain(|block| block.language == "text");
+    assert!(!shown.is_empty(), "the page shows no log line");
+    for block in shown {
+        wait::until_true(&block.text, LIMIT, || shows(&shell.stderr(), &block.text));
     }
     fs::write(folder.path().join("seen"), "").expect("writing succeeds");
     printed("all stopped");
@@ -60,14 +63,10 @@ fn page() -> String {
     fs::read_to_string(binaries::workspace().join("sidecar/docs/first-steps.md")).expect("the page exists")
 }
 
-const CALL: &[&str] = &["GET \"/\" 200", "service=web", "instance=web-"];
-
 #[test]
 #[ignore = "needs root for network namespaces: cargo verify"]
 fn the_first_page_of_the_sidecar_works_when_pasted() {
-    let allowed = ["GET \"/\" 200", "service=inbound:users", "caller=shop"];
-    let denied = ["DELETE \"/\" 403", "error=denied", "shop calling users: an intention denies the request"];
-    paste(&page(), 3, &[CALL, &allowed, &denied]);
+    paste(&page(), 3);
 }
 
 /// Without the section on TLS, whose intentions with `Permissions` are newer than this Consul.
@@ -77,6 +76,7 @@ fn the_first_page_of_the_sidecar_works_with_consul() {
     let page = page();
     let (before, rest) = page.split_once("callboard agent -dev").expect("the page starts a control node");
     let agent = format!("'{}' {} -log-level=warn", needs::consul().display(), consul::ARGUMENTS.join(" "));
-    let sections = rest.split_inclusive("\n## ").filter(|section| !section.starts_with("Connect two services by TLS"));
-    paste(&format!("{before}{agent}{}", sections.collect::<String>()), 2, &[CALL]);
+    let sections =
+        rest.split_inclusive("\n## ").filter(|section| !section.starts_with("Connect two services with mutual TLS"));
+    paste(&format!("{before}{agent}{}", sections.collect::<String>()), 2);
 }

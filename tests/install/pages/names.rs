@@ -54,6 +54,8 @@ impl Help {
         let blocks = page.blocks.iter().filter(|block| block.language == "sh").map(|block| block.text.as_str());
         let code = blocks.chain(page.prose.split('`').skip(1).step_by(2)).collect::<Vec<_>>().join("\n");
         let code = code.replace("\\\n", " ");
+        // This word selects the exit codes of Consul, and is no command.
+        let code = code.replace("callboard consul ", "callboard ");
         let calls = code.split(['\n', ';', '|', '&', '(', ')']);
         calls
             .filter_map(|call| Some(format!("{}: `{}` in `{}`", page.path, self.unknown(call)?, call.trim())))
