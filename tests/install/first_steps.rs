@@ -29,7 +29,7 @@ fn prepare(folder: &Path) {
 }
 
 /// Pastes the commands of a page, and waits for the log lines that it shows.
-fn paste(page: &str, listings: usize) {
+fn paste(name: &str, page: &str, listings: usize) {
     let bash = needs::program("bash");
     needs::program("curl");
     let (stop, steps) = commands(page).split_last().map(|(stop, steps)| (*stop, steps.concat())).expect("commands");
@@ -41,7 +41,7 @@ fn paste(page: &str, listings: usize) {
          echo all steps done\nuntil [ -e '{0}/seen' ]; do sleep 0.1; done\n{stop}echo all stopped\n",
         folder.path().display()
     );
-    let network = Namespace::make("steps");
+    let network = Namespace::make(name);
     let session = Session::start(network.inside(&bash), &script);
     let shell = &session.0;
     let printed = |text: &str| {
@@ -66,7 +66,7 @@ fn page() -> String {
 #[test]
 #[ignore = "needs root for network namespaces: cargo verify"]
 fn the_first_page_of_the_sidecar_works_when_pasted() {
-    paste(&page(), 3);
+    paste("steps", &page(), 3);
 }
 
 /// Without the section on TLS, whose intentions with `Permissions` are newer than this Consul.
@@ -78,5 +78,5 @@ fn the_first_page_of_the_sidecar_works_with_consul() {
     let agent = format!("'{}' {} -log-level=warn", needs::consul().display(), consul::ARGUMENTS.join(" "));
     let sections =
         rest.split_inclusive("\n## ").filter(|section| !section.starts_with("Connect two services with mutual TLS"));
-    paste(&format!("{before}{agent}{}", sections.collect::<String>()), 2);
+    paste("steps-consul", &format!("{before}{agent}{}", sections.collect::<String>()), 2);
 }
