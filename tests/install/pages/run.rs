@@ -71,7 +71,6 @@ fn run(page: &Page) -> Result<usize, String> {
 
 #[test]
 #[ignore = "needs root for network namespaces: cargo verify"]
-#[expect(clippy::print_stdout, reason = "the test prints how much it covers")]
 fn the_blocks_of_all_pages_work_when_pasted() {
     for program in ["curl", "dig", "dnsmasq", "nginx", "python3"] {
         needs::program(program);
