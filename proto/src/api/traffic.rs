@@ -74,6 +74,9 @@ pub struct EndpointCalls {
     pub errors: u64,
     /// The attempts that timed out or were cancelled before the response.
     pub unanswered: u64,
+    /// The moving average of the time to a response, in microseconds; missing if no attempt succeeded.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub latency_us: Option<u32>,
     /// Why the process has ejected it, if it has.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ejected: Option<EjectionCause>,

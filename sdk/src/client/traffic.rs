@@ -153,6 +153,7 @@ impl Seen {
                 row.calls = increase(&mut calls, stats.calls());
                 row.errors = increase(&mut errors, stats.errors());
                 row.unanswered = increase(&mut unanswered, stats.unanswered());
+                row.latency_us = stats.response_times().mean().filter(|_| row.calls > row.errors + row.unanswered);
                 self.endpoints.insert(stats.key(), [calls, errors, unanswered]);
             }
             service.calls += row.calls;

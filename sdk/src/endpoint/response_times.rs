@@ -88,6 +88,11 @@ impl ResponseTimes {
         }
     }
 
+    /// Returns the moving average; none before the first good response.
+    pub(crate) fn mean(&self) -> Option<u32> {
+        Some(self.mean.load(Relaxed)).filter(|mean| *mean != 0)
+    }
+
     /// Returns the time since the last call began.
     pub(crate) fn idle(&self, now: u64) -> u64 {
         now.saturating_sub(self.called_at.load(Relaxed))
