@@ -21,7 +21,7 @@ use callboard_node::replication::Replication;
 use callboard_node::scheduled_snapshots::ScheduledSnapshots;
 use callboard_node::session::Sessions;
 use callboard_node::telemetry::Telemetry;
-use callboard_node::traffic::TrafficTable;
+use callboard_node::traffic::{Timelines, TrafficTable};
 use callboard_proto::text::Text;
 use callboard_registry::Registry;
 use tokio::time::Instant;
@@ -116,6 +116,7 @@ pub struct Api {
     pub(crate) last_answers: LastAnswers,
     pub(crate) feeds: ChangeFeeds,
     pub(crate) traffic: parking_lot::Mutex<TrafficTable>,
+    pub(crate) timelines: parking_lot::Mutex<Timelines>,
     pub(crate) zipped: GzipCache,
     pub(crate) leave: CancellationToken,
 }
@@ -154,6 +155,7 @@ impl Api {
             last_answers: LastAnswers::default(),
             feeds: ChangeFeeds::default(),
             traffic: parking_lot::Mutex::default(),
+            timelines: parking_lot::Mutex::default(),
             zipped: GzipCache::default(),
             leave,
         })

@@ -98,6 +98,7 @@ pub(crate) const TABLE: &[(&str, &str, &str, Needs)] = &[
     ("PUT", "/v1/traffic", TRAFFIC, Write(r#"'service:write' on "web""#)),
     ("GET", "/v1/xds/rejections", "", KnownToken),
     ("GET", "/v1/traffic", "", Rows(r#""web""#, r#""db""#)),
+    ("GET", "/v1/traffic/timeline?service=web", "", Read(r#"'service:read' on "web""#)),
     // Recent changes.
     ("GET", "/v1/changes", "", Rows(r#""a/1""#, r#""b/1""#)),
     ("GET", "/v1/changes/topics", "", KnownToken),

@@ -1,8 +1,8 @@
 //! `/v1/traffic`: summaries of calls. The leader holds them, and other nodes pass requests on to it.
 
-use std::time::Instant;
+use std::time::{Duration, Instant, SystemTime};
 
-use callboard_node::traffic::{Selection, TrafficReport, report, validate};
+use callboard_node::traffic::{Selection, TimelineReport, TrafficReport, report, validate};
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::traffic::{INTERVAL_MS, TrafficReceipt, TrafficSummary};
 use callboard_proto::{CheckStatus, InstanceId, NodeName};
@@ -20,19 +20,36 @@ const SELECTION: &[Parameter] = &[
     parameter("caller", "Only the calls of this service", Value::Text),
 ];
 
-pub(crate) const ROUTES: &[Route] = &[Route {
-    path: "/v1/traffic",
-    operations: &[
-        get("Show rates, errors, latency and ejections by caller and service", |call| Box::pin(read(call)))
-            .with(&[SELECTION])
-            .returns(schema_of::<TrafficReport>())
-            .extension(),
-        put("Report the calls of a process", |call| Box::pin(write(call)))
-            .accepts(schema_of::<TrafficSummary>())
-            .returns(schema_of::<TrafficReceipt>())
-            .extension(),
-    ],
-}];
+const TIMELINE: &[Parameter] = &[
+    parameter("service", "The called service; required", Value::Text),
+    parameter("instance", "List only the instances with this ID", Value::Text),
+    parameter("node", "List only the instances on this node", Value::Text),
+];
+
+pub(crate) const ROUTES: &[Route] = &[
+    Route {
+        path: "/v1/traffic",
+        operations: &[
+            get("Show rates, errors, latency and ejections by caller and service", |call| Box::pin(read(call)))
+                .with(&[SELECTION])
+                .returns(schema_of::<TrafficReport>())
+                .extension(),
+            put("Report the calls of a process", |call| Box::pin(write(call)))
+                .accepts(schema_of::<TrafficSummary>())
+                .returns(schema_of::<TrafficReceipt>())
+                .extension(),
+        ],
+    },
+    Route {
+        path: "/v1/traffic/timeline",
+        operations: &[get("Show the last hour of the calls to a service, by instance", |call| {
+            Box::pin(timeline(call))
+        })
+        .with(&[TIMELINE])
+        .returns(schema_of::<TimelineReport>())
+        .extension()],
+    },
+];
 
 async fn read(call: &mut Call<'_>) -> Result<Response, Failure> {
     call.read_options()?;
@@ -46,6 +63,29 @@ async fn read(call: &mut Call<'_>) -> Result<Response, Failure> {
     let may_read = |resource, name: &str| access.allows(resource, name, Level::Read);
     let report = report(&table, selection, now, may_read, |node, id| is_critical(&registry, node, id));
     let mut response = json(&report, call.pretty());
+    if access.left_out() {
+        mark_filtered(&mut response);
+    }
+    Ok(response)
+}
+
+async fn timeline(call: &mut Call<'_>) -> Result<Response, Failure> {
+    call.read_options()?;
+    if !call.api.cluster.is_leader() {
+        return ask_leader(call, Method::GET).await;
+    }
+    let Some(service) = call.params.filled("service") else {
+        return Err(Failure::BadRequest("Missing service name: add ?service=NAME".to_owned()));
+    };
+    call.permit(Resource::Service, service, Level::Read)?;
+    let (access, term) = (call.access()?, call.api.cluster.leadership().borrow().term);
+    let window = call.api.timelines.lock().in_term(term).window(service, Instant::now());
+    let may_read = |resource, name: &str| access.allows(resource, name, Level::Read);
+    let is_selected = |id: &str, node: &str| {
+        call.params.filled("instance").is_none_or(|wanted| wanted == id)
+            && call.params.filled("node").is_none_or(|wanted| wanted.eq_ignore_ascii_case(node))
+    };
+    let mut response = json(&TimelineReport::new(&window, SystemTime::now(), may_read, is_selected), call.pretty());
     if access.left_out() {
         mark_filtered(&mut response);
     }
@@ -75,6 +115,9 @@ async fn write(call: &mut Call<'_>) -> Result<Response, Failure> {
     let summary: TrafficSummary = call.decode(&body)?;
     validate(&summary).map_err(Failure::BadRequest)?;
     call.permit(Resource::Service, &summary.caller, Level::Write)?;
+    let term = call.api.cluster.leadership().borrow().term;
+    let interval = Duration::from_millis(call.api.traffic.lock().interval_ms().into());
+    call.api.timelines.lock().in_term(term).add(&summary, interval, Instant::now());
     let receipt = call.api.traffic.lock().put(summary, Instant::now());
     Ok(json(&receipt, call.pretty()))
 }

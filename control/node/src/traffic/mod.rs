@@ -1,7 +1,7 @@
 //! Which services call each other, according to the summaries that SDKs and sidecars send.
 //!
-//! The leader keeps the last summary of each process in memory. Nothing goes through the log: a new leader has the whole
-//! picture after one round of summaries. Time is an argument.
+//! The leader keeps the last summary of each process in memory, and a timeline of the last hour. Nothing goes through the
+//! log: a new leader knows the present after one round of summaries. Time is an argument.
 
 mod counts;
 mod problem;
@@ -9,7 +9,11 @@ mod report;
 mod table;
 #[cfg(test)]
 mod tests;
+mod timeline;
+mod timeline_report;
 
 pub use problem::{CallProblem, cause_words};
 pub use report::{Figures, Selection, TrafficReport, report};
 pub use table::{TrafficTable, validate};
+pub use timeline::{Timelines, Window};
+pub use timeline_report::TimelineReport;

@@ -354,6 +354,6 @@ impl EndpointSum<'_> {
 }
 
 /// Keeps the JSON short.
-fn rounded(number: f64) -> f64 {
+pub(super) fn rounded(number: f64) -> f64 {
     (number * 1e5).round() / 1e5
 }

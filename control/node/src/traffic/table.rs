@@ -83,7 +83,7 @@ impl TrafficTable {
         let key = (summary.caller.clone(), summary.process.clone());
         self.remove(&key);
         let (size, mut receipt) = (size(&summary), TrafficReceipt::default());
-        receipt.next_ms = INTERVAL_MS.max((self.summaries.len() * MS_PER_PROCESS).min(INTERVAL_MAX_MS) as u32);
+        receipt.next_ms = self.interval_ms();
         receipt.stored = self.size + size <= SIZE_MAX;
         if !receipt.stored {
             if self.full.replace(now).is_none() {
@@ -104,6 +104,12 @@ impl TrafficTable {
         self.size += size;
         self.summaries.insert(key, Stored { summary: Arc::new(summary), size, expires });
         receipt
+    }
+
+    /// The time between two summaries that processes are asked to keep.
+    #[must_use]
+    pub fn interval_ms(&self) -> u32 {
+        INTERVAL_MS.max((self.summaries.len() * MS_PER_PROCESS).min(INTERVAL_MAX_MS) as u32)
     }
 
     /// The table without what has expired.
