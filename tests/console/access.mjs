@@ -6,7 +6,7 @@ import { accessible, api, args, drive, node, until } from "./browser.mjs";
 const root = { "X-Consul-Token": args[0] };
 const read = (path) => api("GET", path, undefined, root);
 
-await drive(async (page, { expect }) => {
+await drive(async (page, { expect, asks }) => {
   // Without a token, and for an invalid policy, the server refuses.
   expect(/status (of )?(403|500).*/);
   const press = (name) => page.getByRole("button", { name, exact: true }).click();
@@ -34,6 +34,7 @@ await drive(async (page, { expect }) => {
   await press("Create");
   await title("app");
   await page.getByLabel("Rules").fill(`key_prefix "app/" { policy = "write" }`);
+  await asks(() => page.getByRole("link", { name: "Policies" }).click(), "dismiss");
   await press("Compare and save");
   await page.getByRole("cell", { name: /^Added: .*write/ }).waitFor();
   await accessible(page);

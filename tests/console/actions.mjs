@@ -9,7 +9,7 @@ await register("web-2", 2);
 await api("PUT", "/v1/config", { Kind: "service-defaults", Name: "web", Protocol: "http" });
 const checks = async (id) => (await api("GET", "/v1/agent/checks"))[`_service_maintenance:${id}`];
 
-await drive(async (page, { expect }) => {
+await drive(async (page, { expect, asks }) => {
   const press = (name) => page.getByRole("button", { name, exact: true }).click();
   const dialog = page.getByRole("dialog").last();
   await page.goto(`${node}/ui/dc1/services/web/instances/n1/web-1`);
@@ -71,7 +71,7 @@ await drive(async (page, { expect }) => {
   await page.getByText("JSON", { exact: true }).click();
   await page.getByRole("textbox", { name: "Entry as JSON" }).fill(JSON.stringify({ Kind: "service-splitter", Name: "web", Splits: [{ Weight: 50 }] }));
   await dialog.getByText("the sum of all split weights must be 100").waitFor();
-  await page.keyboard.press("Escape");
+  await asks(() => page.keyboard.press("Escape"), "accept");
   assert.deepEqual(await api("GET", "/v1/config/service-splitter/web"), splitter);
 
   // Another client changes the rule meanwhile.

@@ -6,7 +6,7 @@ import { createRequire } from "node:module";
 import { join } from "node:path";
 import { flap, populate, shop } from "./fleet.mjs";
 import { useKeyboard } from "./keyboard.mjs";
-import { LIMIT } from "./node.mjs";
+import { LIMIT, until } from "./node.mjs";
 
 export { api, args, figure, harness, node, until } from "./node.mjs";
 
@@ -17,6 +17,9 @@ const axeSource = readFileSync(join(modules, "axe-core/axe.min.js"), "utf8");
 /** Whether this is a long run: at three servers, among 3,000 instances and with traffic. */
 export const inFleet = Boolean(process.env.CALLBOARD_CONSOLE_INPUT);
 
+/** The directory for screenshots, if they are wanted. */
+export const shots = process.env.CALLBOARD_CONSOLE_SHOTS;
+
 // Without these, Chromium sends requests of its own to hosts outside.
 const QUIET = [
   "--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking",
@@ -25,8 +28,8 @@ const QUIET = [
 
 /**
  * Runs a script in a new browser, and fails if the page had a problem.
- * @param {(page: import("playwright-core").Page, tools: { expect: (problem: RegExp) => void }) => Promise<void>} script
- * `expect` names problems that the script causes on purpose
+ * @param {(page: import("playwright-core").Page, tools: { expect: (problem: RegExp) => void, asks: Function }) => Promise<void>} script
+ * `expect` names problems that the script causes on purpose; `asks` runs a step at which the browser must ask about unsaved input
  */
 export async function drive(script) {
   if (inFleet) {
@@ -53,8 +56,19 @@ export async function drive(script) {
   await page.addInitScript(() =>
     document.addEventListener("securitypolicyviolation", (event) => globalThis.reportViolation(`${event.violatedDirective} ${event.blockedURI}`)),
   );
+  let answer = null;
+  page.on("dialog", async (dialog) => {
+    if (!answer) problems.push(`question: ${dialog.type()} at ${page.url()}`);
+    await dialog[answer ?? "accept"]();
+    answer = null;
+  });
+  const asks = async (step, reply) => {
+    answer = reply;
+    await step();
+    await until(`a question at ${step}`, () => !answer);
+  };
   try {
-    await script(page, { expect: (problem) => expected.push(problem) });
+    await script(page, { expect: (problem) => expected.push(problem), asks });
     const unexpected = problems.filter((problem) => !expected.some((pattern) => pattern.test(problem)));
     assert.deepEqual(unexpected, [], "problems in the browser");
   } catch (error) {
@@ -78,4 +92,23 @@ export async function accessible(page) {
     }, options);
     assert.deepEqual(findings, [], `${colorScheme}: ${page.url()}`);
   }
+}
+
+/** Fails if the page or its dialog is wider than a narrow or a wide screen. */
+export async function fits(page, name) {
+  await page.emulateMedia({ colorScheme: "light" });
+  for (const width of [390, 1440]) {
+    await page.setViewportSize({ width, height: 900 });
+    if (shots) await page.screenshot({ path: `${shots}/${name}-${width}.png`, fullPage: true });
+    const overflows = await page.locator("html, dialog").evaluateAll((all) => all.some((one) => one.scrollWidth > one.clientWidth));
+    assert.ok(!overflows, `${name} is wider than ${width} px`);
+  }
+}
+
+/** Enters a token where the page offers it. */
+export async function signIn(page, secret) {
+  await page.getByRole("button", { name: /^(Sign in|Use another token)$/ }).first().click();
+  await page.getByLabel("Secret ID").fill(secret);
+  await page.keyboard.press("Enter");
+  await page.getByRole("dialog", { name: "Access token" }).waitFor({ state: "detached" });
 }

@@ -10,7 +10,10 @@ await drive(async (page, { expect }) => {
   const selector = page.getByRole("combobox", { name: "Datacenter" });
   await register("dc1", "near");
   await register("dc2", "far");
+  // The selector does not wait for the node's own description.
+  await page.route("**/v1/agent/self", () => {}, { times: 1 });
   await page.goto(`${node}/ui/dc1/services`);
+  assert.equal(await selector.inputValue(), "dc1");
   await service("near").waitFor();
   await selector.selectOption("dc2");
   await service("far").waitFor();

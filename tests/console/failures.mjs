@@ -18,7 +18,7 @@ await report();
 setInterval(report, 2000);
 
 await drive(async (page) => {
-  const row = (name) => page.getByRole("row", { name });
+  const row = (name) => page.locator(".rows").getByRole("row", { name });
   const attention = page.locator(".urgent li");
 
   await page.goto(`${node}/ui/dc1/overview`);

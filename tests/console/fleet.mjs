@@ -11,7 +11,7 @@ const HOSTS = 97;
 const TEAMS = ["billing", "catalog", "identity", "mail", "reports", "shipping"];
 
 /** Writes, and again if an election came between. */
-const put = (path, body) => until(`a write to ${path}`, () => api("PUT", path, body, root).catch((error) => console.error(error.message)));
+export const put = (path, body) => until(`a write to ${path}`, () => api("PUT", path, body, root).catch((error) => console.error(error.message)));
 
 /** The service, node and ID of an instance. */
 export function instance(number) {

@@ -64,6 +64,18 @@ fn traffic_is_shown_at_every_node_and_survives_the_leader() {
 }
 
 #[test]
+#[ignore = "needs Chromium: cargo verify"]
+fn a_first_canary_is_started_found_failing_and_rolled_back() {
+    run("canary.mjs", &json!({}), &[]);
+}
+
+#[test]
+#[ignore = "takes minutes: cargo verify long console"]
+fn long_screenshot() {
+    run("screenshot.mjs", &json!({}), &[]);
+}
+
+#[test]
 #[ignore = "takes minutes: cargo verify long console"]
 fn long_traffic() {
     run_in_fleet("traffic.mjs", &json!({}));

@@ -22,7 +22,7 @@ await put("app/db", new Uint8Array([0, 1, 255]));
 await put("other", "x");
 await put(`odd/a?b#c%2F ${MARKUP}`, MARKUP.repeat(300));
 
-await drive(async (page, { expect }) => {
+await drive(async (page, { expect, asks }) => {
   // A key that does not exist is no problem of the page.
   expect(/status (of )?404.*/);
   const press = (name) => page.getByRole("button", { name, exact: true }).click();
@@ -91,7 +91,7 @@ await drive(async (page, { expect }) => {
   await page.getByText(/Line 1: { is not closed/).waitFor();
 
   // A copy does not replace another key.
-  await page.goto(`${node}/ui/dc1/kv/app/web/limits.yaml/edit`);
+  await asks(() => page.goto(`${node}/ui/dc1/kv/app/web/limits.yaml/edit`), "accept");
   await press("Copy");
   await dialog.getByLabel("New key").fill("other");
   await dialog.getByRole("button", { name: "Copy" }).click();

@@ -22,7 +22,7 @@ await drive(async (page, { expect }) => {
 
   await page.goto(`${node}/ui/dc1/services`);
   await page.getByText("No token").waitFor();
-  await page.getByText("the token may not read").first().waitFor();
+  await page.getByText("Sign in to see services").waitFor();
 
   await enter("no such token");
   await page.getByText("Not accepted").waitFor();

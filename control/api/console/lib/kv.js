@@ -91,6 +91,21 @@ export function text(base64) {
   }
 }
 
+/**
+ * Bytes as hexadecimal numbers and signs, 16 a line.
+ * @param {Uint8Array} data
+ */
+export function hex(data, linesMax = 512) {
+  const lines = [];
+  for (let at = 0; at < data.length && lines.length < linesMax; at += 16) {
+    const part = [...data.subarray(at, at + 16)];
+    const numbers = part.map((byte) => byte.toString(16).padStart(2, "0")).join(" ").padEnd(47);
+    const signs = part.map((byte) => (byte > 31 && byte < 127 ? String.fromCharCode(byte) : ".")).join("");
+    lines.push(`${at.toString(16).padStart(8, "0")}  ${numbers}  ${signs}`);
+  }
+  return lines.join("\n") + (data.length > 16 * linesMax ? "\n…" : "");
+}
+
 /** @param {Uint8Array | string} value */
 export function base64(value) {
   const data = typeof value === "string" ? new TextEncoder().encode(value) : value;

@@ -4,6 +4,7 @@
 
 import { isFiltered, read, Refused, remote, send, token } from "./api.js";
 import { signal, useEffect, useMemo } from "./ui.js";
+import { hasUnsaved } from "./unsaved.js";
 
 /** @typedef {string[]} Topic for example `["service", "web"]`; without a name, all of its kind */
 
@@ -101,7 +102,9 @@ class Resource {
       if (abort.signal.aborted) return;
       const before = this.data.peek();
       const gone = !isTransient(error);
-      this.data.value = { ...before, value: gone ? undefined : before.value, error: /** @type {Error} */ (error) };
+      // A token that expires must not take an open editor off the page.
+      const isEdited = error instanceof Refused && error.status === 403 && hasUnsaved();
+      this.data.value = { ...before, value: gone && !isEdited ? undefined : before.value, error: /** @type {Error} */ (error) };
       if (!gone) schedule(this);
     } finally {
       this.took = performance.now() - started;
@@ -333,9 +336,9 @@ export function start() {
 
 /**
  * The node that serves the console. A name stays empty while it is unknown or may not be read; `acl` says whether there is access
- * control.
+ * control, once that is known.
  */
-export const self = signal({ node: "", datacenter: "", version: "", server: true, acl: true });
+export const self = signal({ node: "", datacenter: "", version: "", server: true, acl: /** @type {boolean | undefined} */ (undefined) });
 
 /** The names of all datacenters, that of the node first. */
 export const datacenters = signal(/** @type {string[]} */ ([]));
@@ -348,16 +351,17 @@ export async function chooseDatacenter(wanted) {
   // A client agent that reaches no server knows only its own.
   datacenters.value = await getOwn("/v1/catalog/datacenters").catch(async () => [(await getOwn("/v1/agent/self")).Config.Datacenter]);
   remote.value = datacenters.peek().indexOf(wanted) > 0 ? wanted : "";
+  self.value = { ...self.peek(), datacenter: remote.peek() || datacenters.peek()[0] };
 }
 
 /** Reads what `self` holds. For another datacenter it has that name, and no node. */
 export async function identify() {
-  const datacenter = remote.peek() || datacenters.peek()[0];
+  const { datacenter } = self.peek();
   try {
     const { Config, DebugConfig } = await getOwn("/v1/agent/self");
     self.value = { node: remote.peek() ? "" : Config.NodeName, datacenter, version: Config.Version, server: Config.Server, acl: DebugConfig.ACLsEnabled };
   } catch (error) {
     if (!(error instanceof Refused)) throw error;
-    self.value = { ...self.peek(), datacenter, acl: true };
+    self.value = { ...self.peek(), acl: true };
   }
 }

@@ -5,14 +5,14 @@ import { isFiltered, read } from "./api.js";
 import { connection, isTransient, NOTHING, onChange, paused } from "./live.js";
 import { useEffect, useState } from "./ui.js";
 
-/** The pause between two reads, in milliseconds. */
+/** The usual pause between two reads, in milliseconds. */
 const PAUSE = 2000;
 
 /**
  * @param {string | null} path `null` reads nothing
  * @returns {import("./live.js").Data}
  */
-export function usePolled(path) {
+export function usePolled(path, pause = PAUSE) {
   const [last, setLast] = useState({ path, data: NOTHING });
   useEffect(() => {
     if (path === null) return;
@@ -34,7 +34,7 @@ export function usePolled(path) {
         }
         setLast({ path, data });
       }
-      timer = setTimeout(poll, PAUSE);
+      timer = setTimeout(poll, pause);
     };
     poll();
     // After an action, everything on screen is read at once.

@@ -3,6 +3,7 @@
 
 import { self } from "./live.js";
 import { computed, signal, useCallback } from "./ui.js";
+import { hasUnsaved, mayDiscard } from "./unsaved.js";
 
 /** The path of the console, ends in a slash. */
 const ROOT = new URL("../../../", import.meta.url).pathname;
@@ -107,11 +108,12 @@ export function match(pattern, path) {
 }
 
 /**
- * Opens a view without loading the page again.
+ * Opens a view without loading the page again, unless the reader wants to keep unsaved input.
  * @param {string} href
  * @param {{ replace?: boolean }} [options]
  */
 export function go(href, { replace = false } = {}) {
+  if (!mayDiscard()) return;
   if (writing) writeQuery();
   if (replace) history.replaceState(null, "", href);
   else history.pushState(null, "", href);
@@ -160,10 +162,14 @@ export function useQuery(name, initial = "") {
 export function start() {
   // The address bar is about to be read.
   addEventListener("blur", () => writing && writeQuery());
+  addEventListener("beforeunload", (event) => hasUnsaved() && event.preventDefault());
   addEventListener("popstate", () => {
     clearTimeout(writing);
     writing = 0;
-    place.value = read();
+    if (mayDiscard()) return void (place.value = read());
+    // The browser has already moved.
+    history.pushState(null, "", link([place.peek().path]));
+    writeQuery();
   });
   document.addEventListener("click", (event) => {
     const anchor = event.target instanceof Element ? event.target.closest("a") : null;

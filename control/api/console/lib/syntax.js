@@ -1,6 +1,8 @@
 // @ts-check
 // Checks the syntax of values: JSON and YAML completely, of HCL only quotes and brackets.
 
+import { normalize } from "./line-ends.js";
+
 /** @typedef {"json" | "yaml" | "hcl" | "text"} Format */
 /** @typedef {{ message: string, line?: number }} Fault */
 
@@ -16,7 +18,7 @@ export const FORMATS = { json: "JSON", yaml: "YAML", hcl: "HCL", text: "Plain te
 export function guess(key, value) {
   const ending = key.toLowerCase().match(/\.(json|ya?ml|hcl|tf)$/)?.[1];
   if (ending) return ending === "json" ? "json" : ending.startsWith("y") ? "yaml" : "hcl";
-  return /^\s*[[{]/.test(value) && isJson(value) ? "json" : "text";
+  return /^\s*[[{]/.test(value) && isJson(normalize(value)) ? "json" : "text";
 }
 
 /** @param {string} value */
@@ -32,10 +34,11 @@ function isJson(value) {
 /**
  * Finds the first fault.
  * @param {Format} format
- * @param {string} value
+ * @param {string} text
  * @returns {Promise<Fault | null>}
  */
-export async function check(format, value) {
+export async function check(format, text) {
+  const value = normalize(text);
   if (format === "json") return checkJson(value);
   if (format === "yaml") return checkYaml(value);
   return format === "hcl" ? checkHcl(value) : null;

@@ -9,7 +9,7 @@ import { link, useQuery } from "../lib/router.js";
 import { html, useState } from "../lib/ui.js";
 import { Action } from "../parts/action.js";
 import { Icon } from "../parts/icon.js";
-import { Code, Empty, Filter, Heading, Show, Tabs } from "../parts/page.js";
+import { Code, Empty, Filter, Heading, IfReadable, Show, Tabs } from "../parts/page.js";
 import { StatusBadge } from "../parts/status.js";
 
 export default function Events() {
@@ -49,9 +49,9 @@ function Changes() {
       ${(/** @type {Change[]} */ changes) => {
         const shown = changes.filter((change) => Object.values(change).join(" ").toLowerCase().includes(search.toLowerCase())).reverse();
         if (!shown.length) {
-          return html`<${Empty} icon="events" title=${changes.length ? "None fits" : "Nothing has changed yet"}>
+          return html`<${IfReadable} what="changes" needs=${["service", "node", "key"]}><${Empty} icon="events" title=${changes.length ? "None fits" : "Nothing has changed yet"}>
             <p>The server that shows this page keeps the last changes in memory, from its start on.</p>
-          <//>`;
+          <//><//>`;
         }
         return html`<ol class="feed" aria-label="Changes, the latest first">${shown.map((change) => html`<${Row} key=${change.ID} change=${change} />`)}</ol>`;
       }}
@@ -116,10 +116,10 @@ function Fired() {
               </tbody>
             </table>
           </section>`
-        : html`<${Empty} icon="events" title="This node has received no user events">
+        : html`<${IfReadable} what="events" needs=${["event"]}><${Empty} icon="events" title="This node has received no user events">
             <p>An event reaches all nodes within a second. Programs wait for it with a watch.</p>
             <${Code} label="Run a command at each event" text="callboard watch -type event -name deploy ./deploy.sh" />
-          <//>`}
+          <//><//>`}
   <//>`;
 }
 

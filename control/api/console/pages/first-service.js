@@ -3,7 +3,7 @@
 
 import { server } from "../lib/api.js";
 import { html } from "../lib/ui.js";
-import { Code, Empty } from "../parts/page.js";
+import { Code, Empty, IfReadable } from "../parts/page.js";
 
 export function FirstService() {
   const address = server.href.replace(/\/$/, "");
@@ -11,8 +11,8 @@ export function FirstService() {
   -d '{"Name": "files", "Port": 8080, "Check": {"HTTP": "http://127.0.0.1:8080/", "Interval": "1s"}}'`;
   const sdk = `let client = Client::from_env()?;
 let me = client.register(Service::new("web").port(8080)).await?;`;
-  return html`<${Empty} icon="services" title="No application is registered yet">
+  return html`<${IfReadable} what="services" needs=${["service", "node"]}><${Empty} icon="services" title="No application is registered yet">
     <${Code} label="Register a service by HTTP" text=${curl} />
     <${Code} label="or from Rust, with the crate callboard" text=${sdk} />
-  <//>`;
+  <//><//>`;
 }

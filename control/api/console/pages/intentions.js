@@ -7,7 +7,7 @@ import { useData } from "../lib/live.js";
 import { link, useQuery } from "../lib/router.js";
 import { html, useEffect, useId, useState } from "../lib/ui.js";
 import { Action } from "../parts/action.js";
-import { Code, Empty, Filter, Heading, Show } from "../parts/page.js";
+import { Code, Empty, Filter, Heading, IfReadable, Show } from "../parts/page.js";
 import { StatusBadge } from "../parts/status.js";
 import { Table } from "../parts/table.js";
 
@@ -50,11 +50,11 @@ export default function Intentions() {
     <div class="stack">
       <${Show} data=${data} what="the intentions">
         ${(/** @type {Intention[]} */ intentions) => {
-          if (!intentions.length && !data.filtered) {
-            return html`<${Empty} icon="intentions" title="There are no intentions">
+          if (!intentions.length) {
+            return html`<${IfReadable} what="intentions" needs=${["intention"]}><${Empty} icon="intentions" title="There are no intentions">
               <p>In the service mesh, an intention allows or denies calls from one service to another.</p>
               <${Code} label="Command line" text="callboard intention create -deny '*' db" />
-            <//>`;
+            <//><//>`;
           }
           const fits = (/** @type {Intention} */ { SourceName, DestinationName, Description = "" }) => `${SourceName} ${DestinationName} ${Description}`.toLowerCase().includes(search.toLowerCase());
           const found = intentions.filter(fits);
@@ -89,12 +89,13 @@ function Service({ label, value, change }) {
 }
 
 function Create() {
-  const [draft, setDraft] = useState({ source: "", destination: "", action: "allow", about: "" });
+  const empty = { source: "", destination: "", action: "allow", about: "" };
+  const [draft, setDraft] = useState(empty);
   const run = () => {
     if (!draft.source || !draft.destination) throw new Error("Name the caller and the service.");
     return write(exact(draft.source, draft.destination), { Action: draft.action, Description: draft.about });
   };
-  return html`<${Action} label="New intention" kind="primary" title="New intention" confirm="Save" run=${async () => run()} done="The intention applies">
+  return html`<${Action} label="New intention" kind="primary" title="New intention" confirm="Save" reset=${() => setDraft(empty)} run=${async () => run()} done="The intention applies">
     <${Service} label="Caller" value=${draft.source} change=${(/** @type {string} */ source) => setDraft({ ...draft, source })} />
     <fieldset class="choice">
       <legend>May the caller call the service?</legend>

@@ -8,7 +8,7 @@ import { go, link } from "../lib/router.js";
 import { html, useState } from "../lib/ui.js";
 import { Action } from "../parts/action.js";
 import { Checks } from "../parts/checks.js";
-import { Empty, Heading, Properties, Show, Tabs } from "../parts/page.js";
+import { Empty, Heading, IfReadable, Properties, Show, Tabs } from "../parts/page.js";
 import { isMaintenance, rank, StatusBadge, worst } from "../parts/status.js";
 import { Table } from "../parts/table.js";
 import { endMaintenance, startMaintenance } from "./instance/decisions.js";
@@ -62,7 +62,7 @@ function Details({ node, tab }) {
       show: () =>
         rows.length
           ? html`<${Table} label="Instances on ${node.Node}" rows=${rows} columns=${COLUMNS} rowKey=${(/** @type {Row} */ { ID }) => ID} href=${(/** @type {Row} */ { Service, ID }) => link`services/${Service}/instances/${node.Node}/${ID}`} sort="status" />`
-          : html`<${Empty} icon="services" title="No instances">Nothing is registered on this node.<//>`,
+          : html`<${IfReadable} what="instances" needs=${["service"]}><${Empty} icon="services" title="No instances">Nothing is registered on this node.<//><//>`,
     },
     { key: "health-checks", label: html`Checks <span class="soft">${node.Checks.length}</span>`, show: () => html`<${Checks} checks=${node.Checks} instance=${of} />` },
     {

@@ -6,7 +6,7 @@ import { byName, count } from "../lib/format.js";
 import { useData } from "../lib/live.js";
 import { link, useQuery } from "../lib/router.js";
 import { html, useMemo } from "../lib/ui.js";
-import { Empty, Filter, Heading, Show } from "../parts/page.js";
+import { Empty, Filter, Heading, IfReadable, Show } from "../parts/page.js";
 import { rank, StatusBadge, worst } from "../parts/status.js";
 import { Table } from "../parts/table.js";
 
@@ -49,7 +49,7 @@ export default function Nodes() {
   }, [data.value, text]);
   return html`<${Heading} title="Nodes" />
     <${Show} data=${data} what="the nodes">
-      ${(/** @type {NodeRow[]} */ all) => html`
+      ${(/** @type {NodeRow[]} */ all) => !all.length ? html`<${IfReadable} what="nodes" needs=${["node"]}><${Empty} icon="nodes" title="No node is registered yet" /><//>` : html`
         <div class="tools">
           <${Filter} label="Filter nodes" hint="Name, address, status:critical, meta.zone=a" value=${text} change=${setText} />
           <span class="soft">${text ? `${rows.length.toLocaleString("en")} of ` : ""}${count(all.length, "node")}</span>

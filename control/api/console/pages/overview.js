@@ -25,7 +25,7 @@ export default function Overview() {
   return html`<${Heading} title="Overview" />
     <${Show} data=${totals} what="the catalog">
       ${(/** @type {Totals} */ all) => html`<div class="stack">
-        <${Figures} all=${all} traffic=${traffic} />
+        ${all.Services.length > 0 && html`<${Figures} all=${all} traffic=${traffic} />`}
         ${all.Services.every(({ Name }) => Name === "consul") && !traffic?.Problems?.length
           ? html`<${FirstService} />`
           : html`<div class="overview-columns"><${Attention} services=${all.Services} problems=${traffic?.Problems} /><${Recent} /></div>`}

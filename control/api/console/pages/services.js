@@ -102,18 +102,16 @@ export default function Services() {
 
   return html`<${Heading} title="Services" />
     <${Show} data=${data} what="the services">
-      ${() => html`
+      ${() => !all.length ? html`<${FirstService} />` : html`
         <div class="tools">
           <${Filter} label="Filter services" hint="Name, tag:v2, status:critical, node:n1, meta.team=shop" value=${text} change=${setText} />
           <span class="soft">${text ? `${rows.length.toLocaleString("en")} of ` : ""}${count(all.length, "service")}</span>
         </div>
         ${rows.length > 0
           ? html`<${Table} label="Services" rows=${rows} columns=${COLUMNS} rowKey=${nameOf} href=${hrefOf} sort="status" />`
-          : text
-            ? html`<${Empty} icon="search" title="No service matches">
-                <p><button type="button" class="button" onClick=${() => setText("")}>Clear the filter</button></p>
-              <//>`
-            : html`<${FirstService} />`}
+          : html`<${Empty} icon="search" title="No service matches">
+              <p><button type="button" class="button" onClick=${() => setText("")}>Clear the filter</button></p>
+            <//>`}
         ${all.length === 1 && all[0].Name === "consul" && !text && html`<${FirstService} />`}
         <${Unmeasured} error=${error} />
       `}

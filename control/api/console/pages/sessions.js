@@ -9,7 +9,7 @@ import { go, link, useQuery } from "../lib/router.js";
 import { html } from "../lib/ui.js";
 import { Action } from "../parts/action.js";
 import { Icon } from "../parts/icon.js";
-import { Code, Empty, Filter, Heading, Properties, Show } from "../parts/page.js";
+import { Code, Empty, Filter, Heading, IfReadable, Properties, Show } from "../parts/page.js";
 import { Table } from "../parts/table.js";
 
 /**
@@ -53,7 +53,7 @@ function All() {
   return html`<${Heading} title="Sessions and locks" />
     <${Show} data=${data} what="the sessions">
       ${(/** @type {Session[]} */ sessions) => {
-        if (!sessions.length && !data.filtered) return html`<${None} />`;
+        if (!sessions.length) return html`<${None} />`;
         const text = (/** @type {Session} */ { Name, ID, Node, LockedKeys = [] }) => [Name, ID, Node, ...LockedKeys].join(" ").toLowerCase();
         const shown = sessions.filter((session) => text(session).includes(search.toLowerCase()));
         return html`<div class="tools">
@@ -66,10 +66,10 @@ function All() {
 }
 
 function None() {
-  return html`<${Empty} icon="lock" title="There are no sessions">
+  return html`<${IfReadable} what="sessions" needs=${["session"]}><${Empty} icon="lock" title="There are no sessions">
     <p>A program that locks a key has a session, which ends when the program or its node does.</p>
     <${Code} label="Run a command while holding a lock" text="callboard lock jobs/nightly ./job" />
-  <//>`;
+  <//><//>`;
 }
 
 /** @param {{ id: string }} props */
@@ -82,7 +82,7 @@ function One({ id }) {
     <//>
     <${Show} data=${data} what="this session">
       ${() => {
-        if (!session) return html`<${Empty} icon="lock" title="This session has ended">Its locks were released, or their keys deleted.<//>`;
+        if (!session) return html`<${IfReadable} what="sessions" needs=${["session"]}><${Empty} icon="lock" title="This session has ended">Its locks were released, or their keys deleted.<//><//>`;
         const checks = [...(session.NodeChecks ?? []), ...(session.ServiceChecks ?? []).map(({ ID }) => ID)];
         return html`<div class="columns">
           <section class="card">

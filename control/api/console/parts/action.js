@@ -4,23 +4,29 @@
 import { readOnly, Refused } from "../lib/api.js";
 import { refresh } from "../lib/live.js";
 import { html, useEffect, useId, useRef, useState } from "../lib/ui.js";
+import { mayDiscard, useUnsaved } from "../lib/unsaved.js";
 import { notify } from "./notice.js";
+import { SignIn } from "./sign-in.js";
 
 /**
  * A button that opens a dialog.
  * @param {{
  *   label: string, title: string, children: any, run: (closed: AbortSignal) => Promise<unknown>, done?: string,
- *   confirm?: string, danger?: boolean, disabled?: boolean, why?: string, wide?: boolean, kind?: string
+ *   confirm?: string, danger?: boolean, disabled?: boolean, why?: string, wide?: boolean, kind?: string, reset?: () => void
  * }} props
  * `children` say what will happen, and may have fields; `run` does it and may throw, and if it waits, it must stop when the
  * dialog is closed; `done` is shown afterwards;
- * `why` explains a disabled button; `confirm` is the word on the button of the dialog
+ * `why` explains a disabled button; `confirm` is the word on the button of the dialog; `reset` is called as it opens
  */
-export function Action({ label, title, children, run, done, confirm = label, danger = false, disabled = false, why, wide = false, kind = "" }) {
+export function Action({ label, title, children, run, done, confirm = label, danger = false, disabled = false, why, wide = false, kind = "", reset }) {
   const [open, setOpen] = useState(false);
   const off = readOnly.value || disabled;
   const reason = readOnly.value ? "The console is in read-only mode" : disabled ? why : undefined;
-  return html`<button type="button" class="button ${kind}" disabled=${off} title=${reason} onClick=${() => setOpen(true)}>${label}</button>
+  const begin = () => {
+    reset?.();
+    setOpen(true);
+  };
+  return html`<button type="button" class="button ${kind}" disabled=${off} title=${reason} onClick=${begin}>${label}</button>
     ${open &&
     html`<${Confirm} title=${title} confirm=${confirm} danger=${danger} wide=${wide} run=${run} done=${done} close=${() => setOpen(false)}>
       ${children}
@@ -28,14 +34,18 @@ export function Action({ label, title, children, run, done, confirm = label, dan
 }
 
 /**
- * A dialog that confirms an action.
- * @param {{ title: string, children: any, run: (closed: AbortSignal) => Promise<unknown>, close: () => void, done?: string, confirm: string, danger?: boolean, wide?: boolean }} props
+ * A dialog that confirms an action. It asks before it closes with unsaved input: any that was typed, unless `changed` tells.
+ * @param {{ title: string, children: any, run: (closed: AbortSignal) => Promise<unknown>, close: () => void, done?: string, confirm: string, danger?: boolean, wide?: boolean, changed?: boolean }} props
  */
-export function Confirm({ title, children, run, close, done, confirm, danger = false, wide = false }) {
+export function Confirm({ title, children, run, close, done, confirm, danger = false, wide = false, changed }) {
   const [busy, setBusy] = useState(false);
   const [problem, setProblem] = useState(/** @type {Error | null} */ (null));
   const [closed] = useState(() => new AbortController());
   useEffect(() => () => closed.abort(), []);
+  const [typed, setTyped] = useState(false);
+  const isUnsaved = (changed ?? typed) && !busy;
+  useUnsaved(isUnsaved);
+  const cancel = () => mayDiscard(isUnsaved) && close();
   const submit = async (/** @type {Event} */ event) => {
     event.preventDefault();
     // A dialog may have another one inside.
@@ -53,12 +63,12 @@ export function Confirm({ title, children, run, close, done, confirm, danger = f
       setBusy(false);
     }
   };
-  return html`<${Dialog} title=${title} close=${close} wide=${wide}>
-    <form onSubmit=${submit}>
+  return html`<${Dialog} title=${title} close=${cancel} wide=${wide}>
+    <form onSubmit=${submit} onInput=${() => setTyped(true)}>
       <div class="dialog-body">${children}</div>
       ${problem && html`<${Problem} error=${problem} />`}
       <div class="buttons">
-        <button type="button" class="button" onClick=${close}>Cancel</button>
+        <button type="button" class="button" onClick=${cancel}>Cancel</button>
         <button type="submit" class="button ${danger ? "danger" : "primary"}" disabled=${busy}>${busy ? "Working …" : confirm}</button>
       </div>
     </form>
@@ -79,14 +89,19 @@ export function Dialog({ title, children, close, wide = false }) {
       if (before instanceof HTMLElement) before.focus();
     };
   }, []);
+  // Browsers close a dialog at a second Escape even if the event is cancelled.
+  const stayOpen = () => dialog.current?.isConnected && dialog.current.showModal();
   return html`<dialog
     ref=${dialog}
     class=${wide ? "wide" : ""}
     aria-labelledby=${id}
     onCancel=${(/** @type {Event} */ event) => {
+      // The event of a dismissed file picker bubbles.
+      if (event.target !== dialog.current) return;
       event.preventDefault();
       close();
     }}
+    onClose=${stayOpen}
     onMouseDown=${(/** @type {MouseEvent} */ event) => event.target === dialog.current && close()}
   >
     <div class="dialog">
@@ -105,6 +120,6 @@ export function Problem({ error }) {
   return html`<div class="problem" role="alert">
     <strong>${denied ? "Not permitted" : "Not done"}</strong>
     <span>${error.message}</span>
-    ${denied && html`<span>A token with this permission can be entered at the top right.</span>`}
+    ${denied && html`<span><${SignIn} kind="small" /></span>`}
   </div>`;
 }

@@ -3,6 +3,7 @@
 
 import { pairs } from "../lib/diff.js";
 import { count } from "../lib/format.js";
+import { describe, normalize } from "../lib/line-ends.js";
 import { html, useMemo, useState } from "../lib/ui.js";
 
 /** Equal lines shown around a change. */
@@ -35,13 +36,14 @@ function fold(all) {
  * @param {{ before: string, after: string, names?: [string, string] }} props
  */
 export function Diff({ before, after, names = ["Before", "After"] }) {
-  const rows = useMemo(() => fold(pairs(before, after)), [before, after]);
+  const rows = useMemo(() => fold(pairs(normalize(before), normalize(after))), [before, after]);
   const [whole, setWhole] = useState(false);
   if (before === after) return html`<p class="soft">Both are equal.</p>`;
+  const heading = (/** @type {string} */ text, /** @type {number} */ side) => html`<th scope="col" colspan="2">${[names[side], describe(text)].filter(Boolean).join(", ")}</th>`;
   return html`<div class="diff" tabindex="0" role="group" aria-label=${names.join(", then: ")}>
     <table>
       <colgroup><col class="place" /><col /><col class="place" /><col /></colgroup>
-      <thead><tr><th scope="col" colspan="2">${names[0]}</th><th scope="col" colspan="2">${names[1]}</th></tr></thead>
+      <thead><tr>${[before, after].map(heading)}</tr></thead>
       <tbody>
         ${rows.map((row, at) => {
           if (!("folded" in row)) return html`<${Line} key=${at} pair=${row} />`;

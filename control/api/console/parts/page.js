@@ -1,11 +1,13 @@
 // @ts-check
 // The frame of a page: heading, tabs, and what stands in place of data that is missing.
 
-import { Refused } from "../lib/api.js";
+import { Refused, token } from "../lib/api.js";
 import { time } from "../lib/format.js";
+import { mayReadAll } from "../lib/identity.js";
 import { go, useQuery } from "../lib/router.js";
-import { html, useEffect, useState } from "../lib/ui.js";
+import { createContext, html, useContext, useEffect, useState } from "../lib/ui.js";
 import { Icon } from "./icon.js";
+import { SignIn } from "./sign-in.js";
 
 /**
  * The heading of a page.
@@ -60,6 +62,9 @@ export function Tabs({ tabs, name = "tab", chosen, href }) {
     <div id="tab-content" role="tabpanel" aria-labelledby="tab-${open.key}">${open.show()}</div>`;
 }
 
+/** Whether the server left rows out of the data that is shown. */
+const Filtered = createContext(false);
+
 /**
  * Shows data, or why there is none.
  * @param {{ data: import("../lib/live.js").Data, what: string, children: (value: any) => any }} props `what` names it: "the
@@ -73,17 +78,23 @@ export function Show({ data, what, children }) {
       : html`<div class="loading" aria-busy="true">Reading ${what} …</div>`;
   }
   return html`${data.error instanceof Refused && html`<p class="problem">This is the data of ${time(data.at)}. ${data.error.message}</p>`}
-  ${children(data.value)}
-  ${data.filtered && html`<p class="note"><${Icon} name="lock" /> Some rows are left out, because the token may not read them.</p>`}`;
+  <${Filtered.Provider} value=${data.filtered}>${children(data.value)}<//>
+  ${data.filtered && html`<p class="note filtered"><${Icon} name="lock" /> Some rows are left out, because the token may not read them. <${SignIn} kind="small" /></p>`}`;
 }
 
 /** @param {{ error: Refused, what: string }} props */
 function Failed({ error, what }) {
-  if (error.status === 404) return html`<${Empty} icon="none" title="Not found">The cluster does not have ${what}.<//>`;
+  if (error.status === 404) {
+    const mayBeHidden = mayReadAll(["service", "node"]) === false;
+    return html`<${Empty} icon="none" title="Not found">
+      <p>The cluster does not have ${what}${mayBeHidden && ", or the token may not read it"}.</p>
+      ${mayBeHidden && html`<p><${SignIn} /></p>`}
+    <//>`;
+  }
   if (error.status === 403) {
     return html`<${Empty} icon="lock" title="Not permitted">
       <p>${error.message}</p>
-      <p>Enter a token that has the permission with the button at the top right.</p>
+      <p><${SignIn} /></p>
     <//>`;
   }
   return html`<${Empty} icon="critical" title="The server refused to show ${what}">${error.message}<//>`;
@@ -95,6 +106,19 @@ function Failed({ error, what }) {
  */
 export function Empty({ title, icon = "none", children }) {
   return html`<section class="empty"><${Icon} name=${icon} /><h2>${title}</h2>${children && html`<div>${children}</div>`}</section>`;
+}
+
+/**
+ * Shows an empty state only if the token would have seen the rows: the server leaves unreadable ones out without an error.
+ * @param {{ what: string, needs: string[], children: any }} props `needs` are resources of access control
+ */
+export function IfReadable({ what, needs, children }) {
+  const isComplete = !useContext(Filtered) && mayReadAll(needs);
+  if (isComplete !== false) return isComplete && children;
+  return html`<div class="unreadable"><${Empty} icon="lock" title=${token.value ? `No ${what} that this token may read` : `Sign in to see ${what}`}>
+    <p>Access control is on. Seeing all ${what} needs a token with ${needs.map((resource) => `${resource}:read`).join(" and ")}.</p>
+    <p><${SignIn} /></p>
+  <//></div>`;
 }
 
 /**

@@ -6,12 +6,14 @@ import { byName, count } from "../../lib/format.js";
 import { refresh, useData } from "../../lib/live.js";
 import { go, link, useQuery } from "../../lib/router.js";
 import { check, guess } from "../../lib/syntax.js";
-import { html, useEffect, useState } from "../../lib/ui.js";
+import { html, useEffect, useRef, useState } from "../../lib/ui.js";
+import { hasUnsaved, mayDiscard, useUnsaved } from "../../lib/unsaved.js";
 import { Action, Problem } from "../../parts/action.js";
 import { Diff } from "../../parts/diff.js";
 import { notify } from "../../parts/notice.js";
 import { Filter, Heading } from "../../parts/page.js";
 import { Table } from "../../parts/table.js";
+import { TextArea } from "../../parts/text-area.js";
 import { Guarded, Pages } from "./frame.js";
 
 /** @typedef {{ ID: string, Name: string, Description: string, Rules?: string, Datacenters?: string[] | null }} Policy */
@@ -57,7 +59,10 @@ function All() {
 /** @param {{ id: string }} props */
 function One({ id }) {
   const data = useData(url`/v1/acl/policy/${id}`, [["acl", "policies"]]);
-  if (data.value) return html`<${Editor} key=${id} policy=${data.value} />`;
+  // Unsaved text stays on the page when another client deletes the policy.
+  const policy = useRef(data.value);
+  if (data.value || !hasUnsaved()) policy.current = data.value;
+  if (policy.current) return html`<${Editor} key=${id} policy=${policy.current} />`;
   return html`<${Heading} title="Policy" up=${{ label: "Policies", href: link`acls/policies` }} /><${Guarded} data=${data} what="this policy">${() => null}<//>`;
 }
 
@@ -75,9 +80,11 @@ function Editor({ policy }) {
     const format = guess("", rules) === "json" ? "json" : "hcl";
     check(format, rules).then((found) => setFault(found ? `Line ${found.line ?? 1}: ${found.message}` : ""));
   }, [rules]);
-  const change = (/** @type {string} */ field) => (/** @type {{ currentTarget: HTMLInputElement | HTMLTextAreaElement }} */ { currentTarget }) => {
+  const change = (/** @type {string} */ field) => (/** @type {{ currentTarget: HTMLInputElement }} */ { currentTarget }) => {
     setDraft({ ...draft, [field]: currentTarget.value });
   };
+  const isSame = ["Name", "Description", "Rules"].every((field) => draft[/** @type {keyof Policy} */ (field)] === base[/** @type {keyof Policy} */ (field)]);
+  const release = useUnsaved(!isSame);
   const save = async (/** @type {Event} */ event) => {
     event.preventDefault();
     if (!compares && !isNew) return setCompares(true);
@@ -87,6 +94,7 @@ function Editor({ policy }) {
       const saved = await write(isNew ? "/v1/acl/policy" : url`/v1/acl/policy/${policy.ID}`, draft);
       notify(`Saved ${saved.Name}`);
       refresh();
+      release();
       if (isNew) return go(link`acls/policies/${saved.ID}`);
       setBase(saved);
       setDraft(saved);
@@ -95,7 +103,6 @@ function Editor({ policy }) {
       setProblem(/** @type {Error} */ (error));
     }
   };
-  const isSame = ["Name", "Description", "Rules"].every((field) => draft[/** @type {keyof Policy} */ (field)] === base[/** @type {keyof Policy} */ (field)]);
   const isOld = policy.Rules !== base.Rules || policy.Name !== base.Name;
   return html`<${Heading} title=${isNew ? "New policy" : base.Name} up=${{ label: "Policies", href: link`acls/policies` }}>
       ${!isNew && !isBuiltIn(policy.ID) && html`<${Remove} policy=${policy} />`}
@@ -103,8 +110,8 @@ function Editor({ policy }) {
     <form class="card stack" onSubmit=${save}>
       ${isOld &&
       html`<div class="problem" role="alert">
-        <strong>Somebody has changed this policy since you opened it</strong>
-        <span><button type="button" class="button small" onClick=${() => (setBase(policy), setDraft(policy), setCompares(false))}>Show the new one</button></span>
+        <strong>Another client has changed this policy since you opened it</strong>
+        <span><button type="button" class="button small" onClick=${() => mayDiscard() && (setBase(policy), setDraft(policy), setCompares(false))}>Show the new one</button></span>
       </div>`}
       ${isBuiltIn(policy.ID) && html`<p class="note">This policy is part of every cluster and cannot be changed.</p>`}
       ${compares
@@ -114,7 +121,7 @@ function Editor({ policy }) {
             <label class="field"><span>Description</span><input value=${draft.Description} disabled=${isFixed} autocomplete="off" onInput=${change("Description")} /></label>
             <label class="field">
               <span>Rules</span>
-              <textarea class="value" value=${rules} disabled=${isFixed} spellcheck=${false} onInput=${change("Rules")}></textarea>
+              <${TextArea} key=${base.Rules} value=${rules} disabled=${isFixed} change=${(/** @type {string} */ Rules) => setDraft({ ...draft, Rules })} />
               <small aria-live="polite">${fault || "HCL or JSON. The server checks the rules when they are saved."}</small>
             </label>`}
       ${problem && html`<${Problem} error=${problem} />`}

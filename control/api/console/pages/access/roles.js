@@ -11,14 +11,14 @@ import { Empty, Filter, Heading } from "../../parts/page.js";
 import { Guarded, Pages, Summary } from "./frame.js";
 import { GrantFields } from "./grants.js";
 
-/** @typedef {import("./frame.js").Grants & { ID: string, Name: string, Description: string }} Role */
+/** @typedef {import("./frame.js").Grants & { ID: string, Name: string, Description: string, ModifyIndex?: number }} Role */
 
 /** @param {{ params: Record<string, string> }} props a role in the path stands alone */
 export default function Roles({ params: { id } }) {
   const data = useData("/v1/acl/roles", [["acl"]]);
   const [search, setSearch] = useQuery("q");
   return html`<${Heading} title="Access control" up=${id ? { label: "All roles", href: link`acls/roles` } : undefined}>
-      ${!data.error && html`<${Write} role=${{ ID: "", Name: "", Description: "" }} label="New role" kind="primary" />`}
+      ${data.value && html`<${Write} role=${{ ID: "", Name: "", Description: "" }} label="New role" kind="primary" />`}
     <//>
     <${Pages} here="roles" />
     <${Guarded} data=${data} what="the roles">
@@ -39,7 +39,7 @@ export default function Roles({ params: { id } }) {
                 ${shown.map(
                   (role) => html`<tr key=${role.ID}>
                     <th scope="row">${role.Name}</th><td class="text">${role.Description}</td><td><${Summary} of=${role} /></td>
-                    <td><div class="actions"><${Write} key=${JSON.stringify(role)} role=${role} label="Edit" kind="small" /><${Remove} role=${role} /></div></td>
+                    <td><div class="actions"><${Write} role=${role} label="Edit" kind="small" /><${Remove} role=${role} /></div></td>
                   </tr>`,
                 )}
               </tbody>
@@ -54,10 +54,10 @@ function Write({ role, label, kind }) {
   const [draft, setDraft] = useState(role);
   const input = (/** @type {string} */ field) => (/** @type {{ currentTarget: HTMLInputElement }} */ { currentTarget }) => setDraft({ ...draft, [field]: currentTarget.value });
   const run = async () => {
+    if (draft.ModifyIndex !== role.ModifyIndex) throw new Error("Another client has changed this role since you opened it. Close this dialog, then edit again.");
     await write(role.ID ? url`/v1/acl/role/${role.ID}` : "/v1/acl/role", draft);
-    if (!role.ID) setDraft(role);
   };
-  return html`<${Action} label=${label} kind=${kind} title=${role.ID ? `Change the role ${role.Name}` : "New role"} confirm="Save" run=${run} done="The role was saved">
+  return html`<${Action} label=${label} kind=${kind} title=${role.ID ? `Change the role ${role.Name}` : "New role"} confirm="Save" reset=${() => setDraft(role)} run=${run} done="The role was saved">
     <label class="field"><span>Name</span><input value=${draft.Name} autocomplete="off" spellcheck=${false} onInput=${input("Name")} /></label>
     <label class="field"><span>Description</span><input value=${draft.Description} autocomplete="off" onInput=${input("Description")} /></label>
     <${GrantFields} value=${draft} change=${setDraft} datacenter=${self.value.datacenter} />

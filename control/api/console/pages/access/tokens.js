@@ -5,7 +5,7 @@ import { url, write } from "../../lib/api.js";
 import { byName, count, time } from "../../lib/format.js";
 import { self, useData } from "../../lib/live.js";
 import { go, link, useQuery } from "../../lib/router.js";
-import { html, useState } from "../../lib/ui.js";
+import { html, useEffect, useState } from "../../lib/ui.js";
 import { Action } from "../../parts/action.js";
 import { Code, Filter, Heading, Properties } from "../../parts/page.js";
 import { Table } from "../../parts/table.js";
@@ -15,11 +15,14 @@ import { May } from "./may.js";
 
 /**
  * @typedef {import("./frame.js").Grants & {
- *   AccessorID: string, SecretID: string, Description: string, Local: boolean, AuthMethod?: string, ExpirationTime?: string, CreateTime: string
+ *   AccessorID: string, SecretID: string, Description: string, Local: boolean, AuthMethod?: string, ExpirationTime?: string, CreateTime: string, ModifyIndex: number
  * }} Token
  */
 
 const ANONYMOUS = "00000000-0000-0000-0000-000000000002";
+
+/** The response to a creation, until its page takes it. With `acl.hide_secrets` no later one has the secret. @type {Token | null} */
+let created = null;
 
 /** @param {{ params: Record<string, string> }} props */
 export default function Tokens({ params: { id } }) {
@@ -45,7 +48,7 @@ function All() {
     },
     { key: "expires", label: "Expires", width: "12rem", kind: /** @type {const} */ ("wide"), cell: (/** @type {Token} */ { ExpirationTime }) => (ExpirationTime ? time(ExpirationTime) : "Never") },
   ];
-  return html`<${Heading} title="Access control">${!data.error && html`<${Create} />`}<//>
+  return html`<${Heading} title="Access control">${data.value && html`<${Create} />`}<//>
     <${Pages} here="tokens" />
     <${Guarded} data=${data} what="the tokens">
       ${(/** @type {Token[]} */ tokens) => {
@@ -76,10 +79,10 @@ function Create() {
   const run = async () => {
     const { ExpirationTTL, ...token } = draft;
     const made = await write("/v1/acl/token", ExpirationTTL ? { ...token, ExpirationTTL } : token);
-    setDraft(empty);
+    created = made;
     go(link`acls/tokens/${made.AccessorID}`);
   };
-  return html`<${Action} label="New token" kind="primary" title="New token" confirm="Create" run=${run} done="The token was created">
+  return html`<${Action} label="New token" kind="primary" title="New token" confirm="Create" reset=${() => setDraft(empty)} run=${run} done="The token was created">
     <${Fields} draft=${draft} change=${setDraft} isNew />
     <p class="soft">The next page shows its secret, which programs send.</p>
   <//>`;
@@ -90,17 +93,24 @@ function One({ id }) {
   const data = useData(url`/v1/acl/token/${id}`, [["acl"]]);
   /** @type {Token | undefined} */
   const token = data.value;
+  const [secret] = useState(created?.AccessorID === id ? created.SecretID : "");
+  useEffect(() => void (created = null), []);
   return html`<${Heading} title=${token ? nameOf(token) : id} up=${{ label: "Tokens", href: link`acls/tokens` }}>
-      ${token && html`<${Edit} key=${JSON.stringify(token)} token=${token} />`}
+      ${token && html`<${Edit} token=${token} />`}
       ${token && id !== ANONYMOUS && html`<${Remove} token=${token} />`}
     <//>
+    ${secret &&
+    html`<section class="card section" aria-label="New secret">
+      <h2>${token && token.SecretID !== secret ? "Copy the secret now: it cannot be shown again" : "The secret of the new token"}</h2>
+      <${Code} text=${secret} />
+    </section>`}
     <${Guarded} data=${data} what="this token">
       ${(/** @type {Token} */ token) => html`<div class="stack">
         <section class="card">
           <${Properties}
             of=${{
               "Accessor ID": html`<span class="mono">${token.AccessorID}</span>`,
-              "Secret ID": html`<${Secret} secret=${token.SecretID} />`,
+              "Secret ID": secret ? undefined : html`<${Secret} secret=${token.SecretID} />`,
               Rights: html`<${Summary} of=${token} />`,
               "Created by": token.AuthMethod ? `a login with ${token.AuthMethod}` : undefined,
               Created: time(token.CreateTime),
@@ -125,11 +135,12 @@ function Secret({ secret }) {
 function Edit({ token }) {
   const [draft, setDraft] = useState(/** @type {any} */ (token));
   const run = () => {
+    if (draft.ModifyIndex !== token.ModifyIndex) throw new Error("Another client has changed this token since you opened it. Close this dialog, then edit again.");
     // The server keeps the secret that it has.
     const { SecretID, ...rest } = draft;
     return write(url`/v1/acl/token/${token.AccessorID}`, rest);
   };
-  return html`<${Action} label="Edit" title=${`Change ${nameOf(token)}`} confirm="Save" run=${run} done="Saved">
+  return html`<${Action} label="Edit" title=${`Change ${nameOf(token)}`} confirm="Save" reset=${() => setDraft(token)} run=${run} done="Saved">
     <${Fields} draft=${draft} change=${setDraft} />
     <p class="soft">The new rights apply at once to every program that uses the token.</p>
   <//>`;

@@ -7,7 +7,7 @@ import { useData } from "../../lib/live.js";
 import { link, useQuery } from "../../lib/router.js";
 import { html } from "../../lib/ui.js";
 import { Action } from "../../parts/action.js";
-import { Filter, Show } from "../../parts/page.js";
+import { Empty, Filter, IfReadable, Show } from "../../parts/page.js";
 import { StatusBadge } from "../../parts/status.js";
 import { Table } from "../../parts/table.js";
 
@@ -48,6 +48,7 @@ export function Members() {
   ];
   return html`<${Show} data=${data} what="the members">
     ${(/** @type {Member[]} */ members) => {
+      if (!members.length) return html`<${IfReadable} what="members" needs=${["node"]}><${Empty} title="No members" /><//>`;
       const shown = members.filter(({ Name, Addr }) => `${Name} ${Addr}`.toLowerCase().includes(search.toLowerCase()));
       return html`<div class="tools">
           <${Filter} value=${search} change=${setSearch} hint="Name or address" label="Filter the members" />

@@ -6,9 +6,10 @@ import { self, useData } from "../../lib/live.js";
 import { link } from "../../lib/router.js";
 import { html } from "../../lib/ui.js";
 import { Checks } from "../../parts/checks.js";
-import { Empty, Heading, Properties, Show } from "../../parts/page.js";
+import { Empty, Heading, IfReadable, Properties, Show } from "../../parts/page.js";
 import { isMaintenance, StatusBadge, worst } from "../../parts/status.js";
 import { addressOf } from "../service/instances.js";
+import { Timeline } from "../service/timeline.js";
 import { Actions } from "./actions.js";
 import { isDrained } from "./decisions.js";
 import { History } from "./history.js";
@@ -34,10 +35,10 @@ export default function Instance({ params: { name, node, id } }) {
       ${() =>
         entry && keeper
           ? html`<${Details} entry=${entry} keeper=${keeper} />`
-          : html`<${Empty} title="Not registered">
-              <p>${name} has no instance ${id} on ${node}, or the token may not read it.</p>
+          : html`<${IfReadable} what="instances" needs=${["service", "node"]}><${Empty} title="Not registered">
+              <p>${name} has no instance ${id} on ${node}.</p>
               <p><a href=${link`services/${name}`}>All instances of ${name}</a></p>
-            <//>`}
+            <//><//>`}
     <//>`;
 }
 
@@ -60,6 +61,7 @@ function Details({ entry, keeper }) {
     ${maintenance && html`<div class="card maintenance-note">
       <${StatusBadge} status="maintenance" /><span class="text">${maintenance.Notes}</span><${History} check=${maintenance} />
     </div>`}
+    <${Timeline} name=${Service.Service} instance=${{ id: Service.ID, node: entry.Node.Node }} />
     <div class="columns">
       <section class="card">
         <h2>Registration</h2>

@@ -15,7 +15,7 @@ export function Weight({ entry: { Node, Service } }) {
   const decisions = useData("/v1/decisions?stale", [["service", Service.Service]]).value ?? [];
   const isSet = decisions.some((row) => row.Node.toLowerCase() === Node.Node.toLowerCase() && row.ServiceID === Service.ID && row.Weight !== null);
   const path = url`/v1/decisions/weight/${Node.Node}?instance=${Service.ID}`;
-  return html`<${Action} label="Weight" confirm="Set the weight" title="Weight of ${Service.ID}" run=${() => write(path + url`&passing=${weight}`)} done="The weight is ${weight}.">
+  return html`<${Action} label="Weight" reset=${() => setWeight(Service.Weights.Passing)} confirm="Set the weight" title="Weight of ${Service.ID}" run=${() => write(path + url`&passing=${weight}`)} done="The weight is ${weight}.">
       <p>An instance with weight 2 gets twice the calls of one with weight 1. The weight stays until you reset it, also if the instance restarts.</p>
       <label class="field">
         <span>Weight</span>

@@ -4,6 +4,7 @@
 import { merge } from "../../lib/diff.js";
 import { html, useMemo, useState } from "../../lib/ui.js";
 import { Diff } from "../../parts/diff.js";
+import { TextArea } from "../../parts/text-area.js";
 import { draftOf } from "./editor.js";
 
 /** @typedef {import("./editor.js").Draft} Draft */
@@ -31,12 +32,7 @@ export function Conflict({ base, mine, theirs, resolve, giveUp }) {
     <${Diff} before=${base.value} after=${mine.value} names=${["What you both began with", "Yours, not saved"]} />
     <label class="field">
       <span>${merged === null ? "Text to save" : "Text to save, with both changes"}</span>
-      <textarea
-        class="value"
-        spellcheck=${false}
-        value=${value}
-        onInput=${(/** @type {{ currentTarget: HTMLTextAreaElement }} */ event) => setValue(event.currentTarget.value)}
-      ></textarea>
+      <${TextArea} value=${value} change=${setValue} />
       ${theirs && html`<small>${merged === null ? "Both changed the same or neighbouring lines, so this is your text. Add what you need of theirs." : "The changes are on different lines, so both fit."}</small>`}
     </label>
     <footer class="actions">

@@ -7,10 +7,12 @@ import { put, readKey, text } from "../../lib/kv.js";
 import { refresh } from "../../lib/live.js";
 import { check, FORMATS, guess } from "../../lib/syntax.js";
 import { html, useEffect, useId, useState } from "../../lib/ui.js";
+import { mayDiscard, useUnsaved } from "../../lib/unsaved.js";
 import { Problem } from "../../parts/action.js";
 import { Diff } from "../../parts/diff.js";
 import { Icon } from "../../parts/icon.js";
 import { notify } from "../../parts/notice.js";
+import { TextArea } from "../../parts/text-area.js";
 import { Conflict } from "./conflict.js";
 
 /** @typedef {import("../../lib/kv.js").Entry} Entry */
@@ -34,11 +36,19 @@ export function Editor({ name, current, close }) {
   const [theirs, setTheirs] = useState(/** @type {Entry | null | undefined} */ (undefined));
   const [problem, setProblem] = useState(/** @type {Error | null} */ (null));
   const [busy, setBusy] = useState(false);
+  const before = draftOf(base);
+  const isChanged = before.value !== draft.value || before.flags !== draft.flags;
+  useUnsaved(isChanged);
+  const cancel = () => mayDiscard() && close();
 
   // The flags of the page may have lost precision.
   useEffect(() => {
     if (!current || Number.isSafeInteger(current.Flags)) return;
-    readKey(name).then((exact) => exact && setDraft((now) => ({ ...now, flags: String(exact.Flags) })), setProblem);
+    readKey(name).then((exact) => {
+      if (!exact) return;
+      setBase({ ...current, Flags: exact.Flags });
+      setDraft((now) => ({ ...now, flags: String(exact.Flags) }));
+    }, setProblem);
   }, []);
 
   const save = async () => {
@@ -65,10 +75,9 @@ export function Editor({ name, current, close }) {
       setTheirs(undefined);
       setStep("compare");
     };
-    return html`<${Conflict} base=${draftOf(base)} mine=${draft} theirs=${theirs} resolve=${resolve} giveUp=${close} />`;
+    return html`<${Conflict} base=${draftOf(base)} mine=${draft} theirs=${theirs} resolve=${resolve} giveUp=${cancel} />`;
   }
-  const before = draftOf(base);
-  const isSame = base !== null && before.value === draft.value && before.flags === draft.flags;
+  const isSame = base !== null && !isChanged;
   const isBinary = base !== null && text(base.Value) === null;
   const isOld = (current?.ModifyIndex ?? 0) !== (base?.ModifyIndex ?? 0);
   return html`<form
@@ -96,7 +105,7 @@ export function Editor({ name, current, close }) {
               ${busy ? "Saving …" : "Save"}
             </button>
             <button type="button" class="button" onClick=${() => setStep("edit")}>Go on editing</button>`}
-      <button type="button" class="button" onClick=${close}>Cancel</button>
+      <button type="button" class="button" onClick=${cancel}>Cancel</button>
     </footer>
   </form>`;
 }
@@ -109,14 +118,7 @@ function Fields({ draft, change, format, setFormat, isBinary }) {
   return html`${isBinary && html`<p class="note"><${Icon} name="warning" />The present value is binary. What you write replaces all of it.</p>`}
     <div class="field">
       <label for=${id}><strong>Value</strong></label>
-      <textarea
-        id=${id}
-        class="value"
-        spellcheck=${false}
-        aria-describedby="${id}-syntax"
-        value=${draft.value}
-        onInput=${(/** @type {{ currentTarget: HTMLTextAreaElement }} */ event) => change({ ...draft, value: event.currentTarget.value })}
-      ></textarea>
+      <${TextArea} id=${id} aria-describedby="${id}-syntax" value=${draft.value} change=${(/** @type {string} */ value) => change({ ...draft, value })} />
       <${Syntax} id="${id}-syntax" format=${format} value=${draft.value} />
     </div>
     <div class="tools">

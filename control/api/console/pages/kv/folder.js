@@ -1,5 +1,5 @@
 // @ts-check
-// The keys of a folder, the tree beside them, and a search below it.
+// The keys of a directory, the tree beside them, and a search below it.
 
 import { Refused, write } from "../../lib/api.js";
 import { byName, count } from "../../lib/format.js";
@@ -9,11 +9,12 @@ import { go, useQuery } from "../../lib/router.js";
 import { html, useEffect, useMemo, useState } from "../../lib/ui.js";
 import { Action, Dialog } from "../../parts/action.js";
 import { Icon } from "../../parts/icon.js";
-import { Code, Empty, Filter, Heading, Show } from "../../parts/page.js";
+import { Code, Empty, Filter, Heading, IfReadable, Show } from "../../parts/page.js";
 import { Table } from "../../parts/table.js";
-import { Way } from "./way.js";
-import { Tree } from "./tree.js";
+import { Deleted } from "./deleted.js";
 import { Export, Import } from "./transfer.js";
+import { Tree } from "./tree.js";
+import { Way } from "./way.js";
 
 /** @param {{ prefix: string }} props */
 export function Folder({ prefix }) {
@@ -28,9 +29,9 @@ export function Folder({ prefix }) {
       <${Tree} open=${prefix} />
       <div>
         <div class="tools">
-          <${Filter} value=${search} change=${setSearch} hint="Name, or value:text" label=${`Search below ${prefix || "all folders"}`} />
+          <${Filter} value=${search} change=${setSearch} hint="Name, or value:text" label=${`Search below ${prefix || "all directories"}`} />
         </div>
-        ${search ? html`<${Found} prefix=${prefix} search=${search} />` : html`<${List} prefix=${prefix} />`}
+        ${search ? html`<${Found} prefix=${prefix} search=${search} />` : html`<${List} prefix=${prefix} /><${Deleted} prefix=${prefix} />`}
       </div>
     </div>`;
 }
@@ -42,7 +43,7 @@ function List({ prefix }) {
   const data = useData(`${path(prefix)}?keys&separator=/`, [["kv", prefix]]);
   const isEmpty = data.error instanceof Refused && data.error.status === 404;
   const keys = useMemo(() => [...(data.value ?? [])].filter((key) => key !== prefix).sort(ORDER), [data.value, prefix]);
-  if (isEmpty || (data.value && !keys.length && !data.filtered)) return html`<${NoKeys} prefix=${prefix} />`;
+  if (isEmpty || (data.value && !keys.length)) return html`<${NoKeys} prefix=${prefix} />`;
   return html`<${Show} data=${data} what="the keys">${() => html`<${KeyTable} keys=${keys} label=${`Keys in ${prefix || "the root"}`} show=${nameOf} />`}<//>`;
 }
 
@@ -63,10 +64,10 @@ function KeyTable({ keys, label, show }) {
 /** @param {{ prefix: string }} props */
 function NoKeys({ prefix }) {
   const example = `${prefix}message`;
-  return html`<${Empty} icon="keys" title=${prefix ? "This folder has no keys" : "There are no keys yet"}>
+  return html`<${IfReadable} what="keys" needs=${["key"]}><${Empty} icon="keys" title=${prefix ? "This directory has no keys" : "There are no keys yet"}>
     <p>Keys hold settings and locks that all nodes of the cluster see.</p>
     <${Code} label="Command line" text=${`callboard kv put '${example.replaceAll("'", "'\\''")}' hello`} />
-  <//>`;
+  <//><//>`;
 }
 
 /** The most keys whose values are searched. */
@@ -116,10 +117,10 @@ function Found({ prefix, search }) {
   if (!result) return html`<div class="loading" aria-busy="true">Searching …</div>`;
   if (result.refused) {
     return html`<${Empty} icon="search" title="Too many values to search">
-      This folder has ${count(result.of, "key")}. Values are searched in folders with at most ${VALUES_MAX.toLocaleString("en")}.
+      This directory has ${count(result.of, "key")}. Values are searched in directories with at most ${VALUES_MAX.toLocaleString("en")}.
     <//>`;
   }
-  if (!result.found.length) return html`<${Empty} icon="search" title="Nothing found">None of ${count(result.of, "key")} fits.<//>`;
+  if (!result.found.length) return html`<${IfReadable} what="keys" needs=${["key"]}><${Empty} icon="search" title="Nothing found">None of ${count(result.of, "key")} fits.<//><//>`;
   return html`<p class="soft" role="status">${count(result.found.length, "key")} of ${result.of.toLocaleString("en")}${result.more ? ", and more" : ""}</p>
     <${KeyTable} keys=${result.found} label="Found keys" show=${(/** @type {string} */ key) => key.slice(prefix.length)} />`;
 }
@@ -143,13 +144,13 @@ function NewKey({ prefix }) {
           <label class="field">
             <span>Name${prefix && ` in ${prefix}`}</span>
             <input value=${name} autocomplete="off" spellcheck=${false} onInput=${(/** @type {{ currentTarget: HTMLInputElement }} */ event) => setName(event.currentTarget.value)} />
-            <small>A slash separates folders, which exist as long as they have keys. Nothing is written before you save a value.</small>
+            <small>A slash separates directories, which exist as long as they have keys. Nothing is written before you save a value.</small>
           </label>
         </div>
-        <footer>
+        <div class="buttons">
           <button type="button" class="button" onClick=${() => setOpen(false)}>Cancel</button>
           <button type="submit" class="button primary" disabled=${!name}>Write a value</button>
-        </footer>
+        </div>
       </form>
     <//>`}`;
 }
@@ -166,7 +167,7 @@ function DeleteFolder({ prefix }) {
     go(page(folderOf(prefix)));
   };
   const confirm = keys ? `Delete ${count(keys.length, "key")}` : "Delete";
-  return html`<${Action} label="Delete" title=${`Delete the folder ${prefix}`} confirm=${confirm} danger run=${remove} done=${`Deleted ${prefix}`}>
+  return html`<${Action} label="Delete" title=${`Delete the directory ${prefix}`} confirm=${confirm} danger run=${remove} done=${`Deleted ${prefix}`}>
     <${Counted} prefix=${prefix} keys=${keys} found=${setKeys} />
   <//>`;
 }
@@ -181,8 +182,7 @@ function Counted({ prefix, keys, found }) {
   if (problem) return html`<p>The keys cannot be counted: ${problem}</p>`;
   if (!keys) return html`<p aria-busy="true">Counting the keys …</p>`;
   return html`<p>
-      This deletes <strong>${count(keys.length, "key")}</strong>: all that begin with <code>${prefix}</code>. It cannot be undone; an export keeps
-      a copy.
+      This deletes <strong>${count(keys.length, "key")}</strong>: all that begin with <code>${prefix}</code>. They can be restored as far as the history has room for them; an export keeps a copy of all.
     </p>
     <ul>
       ${keys.slice(0, NAMED_MAX).map((key) => html`<li key=${key}><code>${key}</code></li>`)}

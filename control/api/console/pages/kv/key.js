@@ -3,14 +3,17 @@
 
 import { Refused, url, write } from "../../lib/api.js";
 import { count } from "../../lib/format.js";
-import { bytes, folderOf, nameOf, page, path, put, readKey, text } from "../../lib/kv.js";
+import { keyHistory } from "../../lib/history.js";
+import { bytes, folderOf, hex, nameOf, page, path, put, readKey, text } from "../../lib/kv.js";
 import { useData } from "../../lib/live.js";
 import { go, link, useQuery } from "../../lib/router.js";
 import { FORMATS, guess } from "../../lib/syntax.js";
 import { html, useMemo, useState } from "../../lib/ui.js";
+import { hasUnsaved } from "../../lib/unsaved.js";
 import { Action } from "../../parts/action.js";
 import { Icon } from "../../parts/icon.js";
 import { Empty, Heading, Properties, Show } from "../../parts/page.js";
+import { Versions } from "../../parts/versions.js";
 import { Editor } from "./editor.js";
 import { Tree } from "./tree.js";
 import { Way } from "./way.js";
@@ -27,7 +30,7 @@ export function Key({ name }) {
   const isEditing = edits === "yes";
   const close = () => setEdits("");
   const content = () => {
-    if (isEditing && (entry || isAbsent)) return html`<${Editor} name=${name} current=${entry ?? null} close=${close} />`;
+    if (isEditing && (entry || isAbsent || hasUnsaved())) return html`<${Editor} name=${name} current=${entry ?? null} close=${close} />`;
     if (isAbsent) {
       return html`<${Empty} icon="key" title="This key does not exist">
         <p>It was deleted, or never written.</p>
@@ -39,7 +42,10 @@ export function Key({ name }) {
   return html`<${Heading} title=${nameOf(name)} facts=${html`<${Way} name=${name} />`}>
       ${entry && !isEditing && html`<${Actions} entry=${entry} edit=${() => setEdits("yes")} />`}
     <//>
-    <div class="with-tree"><${Tree} open=${name} /><div>${content()}</div></div>`;
+    <div class="with-tree"><${Tree} open=${name} /><div class="stack">
+      ${content()}
+      ${!isEditing && (entry || isAbsent) && html`<${Versions} title="History" subject=${{ name, path: keyHistory(name), topic: ["kv", name], index: entry?.ModifyIndex ?? 0 }} />`}
+    </div></div>`;
 }
 
 /** @param {{ entry: Entry, edit: () => void }} props */
@@ -57,7 +63,7 @@ function Actions({ entry, edit }) {
     go(page(folderOf(entry.Key)));
   };
   return html`<button type="button" class="button primary" onClick=${edit}>Edit</button>
-    <${Action} label="Copy" title="Copy this key" confirm="Copy" run=${duplicate} done="Copied">
+    <${Action} label="Copy" title="Copy this key" confirm="Copy" reset=${() => setCopy(entry.Key)} run=${duplicate} done="Copied">
       <label class="field">
         <span>New key</span>
         <input value=${copy} autocomplete="off" spellcheck=${false} onInput=${(/** @type {{ currentTarget: HTMLInputElement }} */ event) => setCopy(event.currentTarget.value)} />
@@ -65,7 +71,7 @@ function Actions({ entry, edit }) {
       </label>
     <//>
     <${Action} label="Delete" title=${`Delete ${entry.Key}`} danger run=${remove} done=${`Deleted ${entry.Key}`}>
-      <p>This deletes the key <code>${entry.Key}</code> and its value, unless it is changed meanwhile. It cannot be undone.</p>
+      <p>This deletes the key <code>${entry.Key}</code> and its value, unless it is changed meanwhile. It can be restored for as long as the history keeps its value.</p>
       ${entry.Session && html`<p>A session holds its lock; the lock goes with the key.</p>`}
     <//>`;
 }
@@ -118,22 +124,4 @@ function Holder({ session }) {
   const { value } = useData(url`/v1/session/info/${session}`, [["sessions"]]);
   const found = value?.[0];
   return html`<a href=${link`sessions/${session}`}><${Icon} name="lock" /> ${found?.Name || session}</a>${found && ` on ${found.Node}`}`;
-}
-
-/** The lines of a dump, at most this many. */
-const LINES_MAX = 512;
-
-/**
- * Bytes as hexadecimal numbers and signs, 16 a line.
- * @param {Uint8Array} data
- */
-function hex(data) {
-  const lines = [];
-  for (let at = 0; at < data.length && lines.length < LINES_MAX; at += 16) {
-    const part = [...data.subarray(at, at + 16)];
-    const numbers = part.map((byte) => byte.toString(16).padStart(2, "0")).join(" ").padEnd(47);
-    const signs = part.map((byte) => (byte > 31 && byte < 127 ? String.fromCharCode(byte) : ".")).join("");
-    lines.push(`${at.toString(16).padStart(8, "0")}  ${numbers}  ${signs}`);
-  }
-  return lines.join("\n") + (data.length > 16 * LINES_MAX ? "\n…" : "");
 }

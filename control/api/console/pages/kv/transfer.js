@@ -54,16 +54,25 @@ async function plan(content) {
   return found;
 }
 
+/** Windows PowerShell saves redirected output as UTF-16 with a byte order mark. @param {File} file */
+async function readText(file) {
+  const data = new Uint8Array(await file.arrayBuffer());
+  return new TextDecoder(data[0] === 0xff ? "utf-16le" : data[0] === 0xfe ? "utf-16be" : "utf-8").decode(data);
+}
+
 export function Import() {
   const [due, setDue] = useState(/** @type {Plan | null} */ (null));
   const [problem, setProblem] = useState("");
   const [done, setDone] = useState(0);
-  const choose = async (/** @type {{ currentTarget: HTMLInputElement }} */ { currentTarget: { files } }) => {
+  const reset = () => {
     setDue(null);
     setProblem("");
     setDone(0);
+  };
+  const choose = async (/** @type {{ currentTarget: HTMLInputElement }} */ { currentTarget: { files } }) => {
+    reset();
     try {
-      if (files?.[0]) setDue(await plan(await files[0].text()));
+      if (files?.[0]) setDue(await plan(await readText(files[0])));
     } catch (error) {
       setProblem(/** @type {Error} */ (error).message);
     }
@@ -72,9 +81,8 @@ export function Import() {
   const run = async () => {
     if (!all.length) throw new Error("There is nothing to write.");
     await putAll(all, setDone);
-    setDue(null);
   };
-  return html`<${Action} label="Import" title="Import keys" confirm=${all.length ? `Write ${count(all.length, "key")}` : "Write"} run=${run} done="Imported">
+  return html`<${Action} label="Import" title="Import keys" confirm=${all.length ? `Write ${count(all.length, "key")}` : "Write"} reset=${reset} run=${run} done="Imported">
     <label class="field">
       <span>File</span>
       <input type="file" accept=".json,application/json" onChange=${choose} />
@@ -83,8 +91,7 @@ export function Import() {
     ${problem && html`<div class="problem" role="alert">${problem}</div>`}
     ${due &&
     html`<p role="status">
-        ${count(due.added.length, "key")} new, <strong>${count(due.changed.length, "key")} replaced</strong>, ${due.same} equal. A key that changes before
-        it is written stops the import.
+        ${count(due.added.length, "key")} new, <strong>${count(due.changed.length, "key")} replaced</strong>, ${due.same} equal. A key that changes before it is written stops the import.
       </p>
       ${due.changed.length > 0 &&
       html`<ul>

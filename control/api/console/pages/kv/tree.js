@@ -12,7 +12,7 @@ const SHOWN_MAX = 200;
 
 /** @param {{ open: string }} props `open` is the folder or the key of the page */
 export function Tree({ open }) {
-  return html`<div role="navigation" class="tree" aria-label="Folders"><${Branch} prefix="" open=${open} /></div>`;
+  return html`<div role="navigation" class="tree" aria-label="Directories"><${Branch} prefix="" open=${open} /></div>`;
 }
 
 /** @param {{ prefix: string, open: string }} props */
@@ -39,7 +39,7 @@ function Twig({ folder, open }) {
   const isHere = folder === open || folder === folderOf(open);
   return html`<li>
     <div>
-      <button type="button" aria-expanded=${wide} aria-label=${`Folder ${name}`} onClick=${() => setWide(!wide)}><${Icon} name=${wide ? "down" : "more"} /></button>
+      <button type="button" aria-expanded=${wide} aria-label=${`Directory ${name}`} onClick=${() => setWide(!wide)}><${Icon} name=${wide ? "down" : "more"} /></button>
       <a href=${page(folder)} aria-current=${isHere ? "page" : undefined}>${name}</a>
     </div>
     ${wide && html`<${Branch} prefix=${folder} open=${open} />`}

@@ -12,5 +12,5 @@ export function Way({ name }) {
     prefix += `${part}/`;
     return html`<a key=${prefix} href=${page(prefix)}>${part}/</a>`;
   });
-  return html`<div role="navigation" class="way" aria-label="Folders above"><a href=${page("")}>Keys</a>${links}</div>`;
+  return html`<div role="navigation" class="way" aria-label="Directories above"><a href=${page("")}>Keys</a>${links}</div>`;
 }

@@ -5,7 +5,7 @@ import { matches, parseFilter } from "../../lib/filter.js";
 import { address, byName, count } from "../../lib/format.js";
 import { link, useQuery } from "../../lib/router.js";
 import { html, useMemo } from "../../lib/ui.js";
-import { Empty, Filter } from "../../parts/page.js";
+import { Empty, Filter, IfReadable } from "../../parts/page.js";
 import { isMaintenance, rank, StatusBadge, worst } from "../../parts/status.js";
 import { Table } from "../../parts/table.js";
 import { successColumn } from "../../parts/traffic.js";
@@ -58,7 +58,7 @@ export function Instances({ entries, name, endpoints }) {
       return matches(terms, { text: [Service.ID, addressOf(entry)], tags: Service.Tags ?? [], nodes: [Node.Node], status: [worst(Checks), isEjected(entry) ? "ejected" : ""], meta: Service.Meta ?? {} });
     });
   }, [entries, text, endpoints]);
-  if (!entries.length) return html`<${Empty} icon="services" title="No instances">The service has none, or the token may not read them.<//>`;
+  if (!entries.length) return html`<${IfReadable} what="instances" needs=${["service", "node"]}><${Empty} icon="services" title="No instances">None is registered under this name.<//><//>`;
   return html`<div class="tools">
       <${Filter} label="Filter instances" hint="ID, address, tag:v2, status:critical, node:n1, meta.zone=a" value=${text} change=${setText} />
       <span class="soft">${text ? `${rows.length.toLocaleString("en")} of ` : ""}${count(entries.length, "instance")}</span>

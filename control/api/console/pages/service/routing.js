@@ -1,37 +1,31 @@
 // @ts-check
 // The routing rules of a service in words, with an editor for each kind.
 
-import { url } from "../../lib/api.js";
-import { useData } from "../../lib/live.js";
 import { link } from "../../lib/router.js";
 import { html, useState } from "../../lib/ui.js";
+import { Show } from "../../parts/page.js";
+import { entryOf, useEntry } from "./entries.js";
 import { EditButton, RuleEditor } from "./rule-editor.js";
 import { conditionOf, effectsOf, resolverRules, shares, targetName, targetOf } from "./rules.js";
 import { Shares } from "./shares.js";
+import { proposeCanary } from "./subsets.js";
 
 /** @typedef {import("./rules.js").ConfigEntry} ConfigEntry */
 
-/**
- * The entry of a kind. The list of a kind is read, because a missing entry is not an error there.
- * @param {string} kind
- * @param {string} name
- * @returns {{ data: import("../../lib/live.js").Data, entry: ConfigEntry | null }}
- */
-function useEntry(kind, name) {
-  const data = useData(url`/v1/config/${kind}?stale`, [["config", kind]]);
-  const same = (/** @type {ConfigEntry} */ { Name }) => Name.toLowerCase() === name.toLowerCase();
-  return { data, entry: data.value?.find(same) ?? null };
-}
-
-/** @param {{ name: string }} props */
-export function Routing({ name }) {
+/** @param {{ name: string, instances: import("./service.js").Entry[] }} props */
+export function Routing({ name, instances }) {
   const router = useEntry("service-router", name);
   const splitter = useEntry("service-splitter", name);
   const resolver = useEntry("service-resolver", name);
-  const [edited, setEdited] = useState(/** @type {string | null} */ (null));
-  const all = { "service-router": router.entry, "service-splitter": splitter.entry, "service-resolver": resolver.entry };
-  if (!router.data.value || !splitter.data.value || !resolver.data.value) return html`<div class="loading" aria-busy="true">Reading the rules …</div>`;
-  const edit = (/** @type {keyof typeof all} */ kind) => html`<${EditButton} exists=${all[kind] !== null} open=${() => setEdited(kind)} />`;
+  const defaults = useEntry("service-defaults", name);
+  const global = useEntry("proxy-defaults", "global");
+  const [edited, setEdited] = useState(/** @type {{ kind: string, first?: object } | null} */ (null));
+  const all = { "service-router": router.entry, "service-splitter": splitter.entry, "service-resolver": resolver.entry, "service-defaults": defaults.entry };
+  const missing = [router, splitter, resolver, defaults, global].find(({ data }) => !data.value);
+  if (missing) return html`<${Show} data=${missing.data} what="the rules" />`;
+  const protocolOf = (/** @type {string} */ service) => entryOf(defaults.data.value, service)?.Protocol || global.entry?.Config?.protocol || "tcp";
+  const edit = (/** @type {keyof typeof all} */ kind) => html`<${EditButton} label=${all[kind] ? "Edit" : "Add"} open=${() => setEdited({ kind })} />`;
+  const startCanary = () => setEdited({ kind: "service-splitter", first: { Splits: proposeCanary(instances) } });
 
   return html`<div class="stack routing">
     <p class="soft">
@@ -55,7 +49,10 @@ export function Routing({ name }) {
         : html`<p class="soft">All calls continue below, whatever their path or headers.</p>`}
     </section>
     <section class="card">
-      <div class="card-head"><h2>2. Split</h2>${edit("service-splitter")}</div>
+      <div class="card-head">
+        <h2>2. Split</h2>
+        <div class="actions">${!splitter.entry && html`<${EditButton} label="Start a canary" open=${startCanary} />`}${edit("service-splitter")}</div>
+      </div>
       <${Shares} name=${name} shares=${shares(name, splitter.entry, resolver.entry)} resolver=${resolver.entry} />
     </section>
     <section class="card">
@@ -65,7 +62,11 @@ export function Routing({ name }) {
             ${Object.keys(resolver.entry.Subsets ?? {}).length > 0 && html`<${Subsets} resolver=${resolver.entry} />`}`
         : html`<p class="soft">Calls go to any usable instance.</p>`}
     </section>
-    ${edited && html`<${RuleEditor} kind=${edited} name=${name} all=${all} close=${() => setEdited(null)} />`}
+    <section class="card">
+      <div class="card-head"><h2>Defaults</h2>${edit("service-defaults")}</div>
+      <p>The protocol is <strong>${protocolOf(name)}</strong>${!defaults.entry?.Protocol && ", the default of the cluster"}.</p>
+    </section>
+    ${edited && html`<${RuleEditor} ...${edited} context=${{ name, all, defaults: defaults.data.value, protocolOf, instances }} close=${() => setEdited(null)} />`}
   </div>`;
 }
 

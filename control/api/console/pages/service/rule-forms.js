@@ -1,7 +1,7 @@
 // @ts-check
 // Forms for the usual fields of routing rules. What a form does not show stays in the entry.
 
-import { html, useId } from "../../lib/ui.js";
+import { html, useId, useState } from "../../lib/ui.js";
 
 /** @typedef {import("./rules.js").ConfigEntry} ConfigEntry */
 /** @typedef {{ entry: ConfigEntry, all: Record<string, ConfigEntry | null>, change: (entry: ConfigEntry) => void }} FormProps */
@@ -19,6 +19,9 @@ function set(object, field, value) {
   return next;
 }
 
+/** @param {object} object */
+const nonEmpty = (object) => (Object.keys(object).length ? object : undefined);
+
 /**
  * @template T
  * @param {T[]} list @param {number} at @param {T} value
@@ -30,12 +33,42 @@ const replace = (list, at, value) => list.map((old, place) => (place === at ? va
  */
 const without = (list, at) => list.filter((_, place) => place !== at);
 
-/** @param {{ label: string, value: any, change: (value: string) => void, type?: string, hint?: string, list?: string, step?: string }} props */
-function Field({ label, value, change, type = "text", hint, list, step }) {
+/**
+ * @param {{
+ *   label: string, value: any, change: (value: string) => void, type?: string, hint?: string, refuse?: (value: string) => string
+ * }} props further ones are attributes. `refuse` says why the entry cannot hold a text, which then stays in the field and blocks the save
+ */
+export function Field({ label, value, change, type = "text", hint, refuse, ...attributes }) {
+  const [refused, setRefused] = useState(/** @type {string | null} */ (null));
+  const input = (/** @type {Changed} */ { currentTarget }) => {
+    const fault = refuse?.(currentTarget.value) ?? "";
+    currentTarget.setCustomValidity(fault);
+    setRefused(fault ? currentTarget.value : null);
+    if (!fault) change(currentTarget.value);
+  };
   return html`<label class="field">
     <span>${label}</span>
-    <input type=${type} value=${value ?? ""} placeholder=${hint} list=${list} step=${step} min=${type === "number" ? 0 : undefined} spellcheck=${false} onInput=${(/** @type {Changed} */ event) => change(event.currentTarget.value)} />
+    <input type=${type} value=${refused ?? value ?? ""} placeholder=${hint} min=${type === "number" ? 0 : undefined} spellcheck=${false} ...${attributes} onInput=${input} />
   </label>`;
+}
+
+/** The protocols that have requests to route. */
+export const HTTP_PROTOCOLS = ["http", "http2", "grpc"];
+
+/** @param {{ value: string, choices: string[], change: (value: string) => void }} props */
+export function Protocol({ value, choices, change }) {
+  return html`<label class="field">
+    <span>Protocol</span>
+    <select value=${value} onChange=${(/** @type {Changed} */ event) => change(event.currentTarget.value)}>
+      ${choices.map((choice) => html`<option key=${choice} value=${choice}>${choice || "default of the cluster"}</option>`)}
+    </select>
+  </label>`;
+}
+
+/** @param {FormProps} props */
+export function DefaultsForm({ entry, change }) {
+  return html`<${Protocol} value=${entry.Protocol ?? ""} choices=${["", "tcp", ...HTTP_PROTOCOLS]} change=${(/** @type {string} */ text) => change(set(entry, "Protocol", text))} />
+    <p class="soft">Routes and splits need http, http2 or grpc. Edit the other fields of <code>service-defaults</code> as JSON.</p>`;
 }
 
 /** @param {{ label: string, click: () => void }} props */
@@ -79,21 +112,24 @@ export function ResolverForm({ entry, all, change }) {
   const id = useId();
   const subsets = Object.entries(entry.Subsets ?? {});
   const update = (/** @type {[string, any][]} */ next) => change({ ...entry, Subsets: Object.fromEntries(next) });
+  const isTaken = (/** @type {string} */ name) => subsets.some(([other]) => other === name);
+  let unused = subsets.length + 1;
+  while (isTaken(`v${unused}`)) unused++;
   return html`<div class="form-rows">
     <${SubsetNames} id=${id} all=${{ ...all, "service-resolver": entry }} />
     ${subsets.map(
       ([name, subset], at) => html`<div key=${at} class="form-row">
-        <${Field} label="Subset" value=${name} change=${(/** @type {string} */ text) => update(replace(subsets, at, [text, subset]))} />
+        <${Field} label="Subset" value=${name} refuse=${(/** @type {string} */ text) => (text !== name && isTaken(text) ? "Another subset has this name." : "")} change=${(/** @type {string} */ text) => update(replace(subsets, at, [text, subset]))} />
         <div class="grow"><${Field} label="Instances where" value=${subset.Filter} hint="Service.Meta.version == v2" change=${(/** @type {string} */ text) => update(replace(subsets, at, [name, set(subset, "Filter", text)]))} /></div>
         <label class="check"><input type="checkbox" checked=${subset.OnlyPassing} onChange=${(/** @type {{ currentTarget: HTMLInputElement }} */ event) => update(replace(subsets, at, [name, set(subset, "OnlyPassing", event.currentTarget.checked)]))} /><span>only passing</span></label>
         <${Remove} label="Remove subset ${name}" click=${() => update(without(subsets, at))} />
       </div>`,
     )}
-    <button type="button" class="button small" onClick=${() => update([...subsets, [`v${subsets.length + 1}`, { Filter: `Service.Meta.version == v${subsets.length + 1}` }]])}>Add a subset</button>
+    <button type="button" class="button small" onClick=${() => update([...subsets, [`v${unused}`, { Filter: `Service.Meta.version == v${unused}` }]])}>Add a subset</button>
     <div class="form-row">
       <${Field} label="Default subset" value=${entry.DefaultSubset} hint="all instances" list=${id} change=${(/** @type {string} */ text) => change(set(entry, "DefaultSubset", text))} />
-      <${Field} label="Send all calls to another service" value=${entry.Redirect?.Service} hint="no" change=${(/** @type {string} */ text) => change(set(entry, "Redirect", text ? { ...entry.Redirect, Service: text } : undefined))} />
-      <${Field} label="Without a usable instance, call" value=${entry.Failover?.["*"]?.Service} hint="nothing" change=${(/** @type {string} */ text) => change(set(entry, "Failover", text ? { ...entry.Failover, "*": { ...entry.Failover?.["*"], Service: text } } : undefined))} />
+      <${Field} label="Send all calls to another service" value=${entry.Redirect?.Service} hint="no" change=${(/** @type {string} */ text) => change(set(entry, "Redirect", nonEmpty(set(entry.Redirect, "Service", text))))} />
+      <${Field} label="Without a usable instance, call" value=${entry.Failover?.["*"]?.Service} hint="nothing" change=${(/** @type {string} */ text) => change(set(entry, "Failover", set(entry.Failover, "*", nonEmpty(set(entry.Failover?.["*"], "Service", text)))))} />
     </div>
   </div>`;
 }
@@ -114,10 +150,10 @@ export function RouterForm({ entry, all, change }) {
       const match = (/** @type {any} */ HTTP) => update(replace(routes, at, set(route, "Match", Object.keys(HTTP).length ? { HTTP } : undefined)));
       const send = (/** @type {string} */ field, /** @type {any} */ value) => {
         const Destination = set(to, field, value);
-        update(replace(routes, at, set(route, "Destination", Object.keys(Destination).length ? Destination : undefined)));
+        update(replace(routes, at, set(route, "Destination", nonEmpty(Destination))));
       };
-      const header = http.Header?.[0];
-      const ask = (/** @type {string} */ Name, /** @type {string} */ Exact) => match(set(http, "Header", Name ? [Exact ? { Name, Exact } : { Name, Present: true }, ...(http.Header ?? []).slice(1)] : undefined));
+      const [header, ...further] = http.Header ?? [];
+      const ask = (/** @type {any} */ test) => match(set(http, "Header", nonEmpty(test.Name || !test.Present ? [test, ...further] : further)));
       return html`<fieldset key=${at} class="form-route">
         <legend>Route ${at + 1}</legend>
         <div class="form-row">
@@ -125,8 +161,8 @@ export function RouterForm({ entry, all, change }) {
             ${Object.entries(PATHS).map(([kind, word]) => html`<option key=${kind} value=${kind}>${word}</option>`)}
           </select></label>
           <${Field} label="Path" value=${http[path]} hint="any" change=${(/** @type {string} */ text) => match(set(http, path, text))} />
-          <${Field} label="Header" value=${header?.Name} hint="any" change=${(/** @type {string} */ text) => ask(text, header?.Exact ?? "")} />
-          <${Field} label="Value of the header" value=${header?.Exact} hint="any" change=${(/** @type {string} */ text) => ask(header?.Name ?? "", text)} />
+          <${Field} label="Header" required=${Boolean(header)} value=${header?.Name} hint="any" change=${(/** @type {string} */ text) => ask({ ...(header ?? { Present: true }), Name: text })} />
+          <${Field} label="Value of the header" value=${header?.Exact} hint="any" change=${(/** @type {string} */ text) => ask({ Name: header?.Name, Invert: header?.Invert, ...(text ? { Exact: text } : { Present: true }) })} />
         </div>
         <div class="form-row">
           <${Field} label="Service" value=${to.Service} hint=${entry.Name} change=${(/** @type {string} */ text) => send("Service", text)} />

@@ -8,6 +8,11 @@ import { count } from "../../lib/format.js";
  * @typedef {{ service: string, subset: string }} Target
  */
 
+/** The kinds of config entries that a service has. @type {Record<string, string>} */
+export const ENTRY_TITLES = {
+  "service-router": "Routes", "service-splitter": "Split", "service-resolver": "Instance selection", "service-defaults": "Defaults", "service-intentions": "Intentions",
+};
+
 /** @param {Target} target @param {string} own the service that the rules belong to */
 export function targetName({ service, subset }, own) {
   if (!service || service === own) return subset ? `subset ${subset}` : "this service";

@@ -1,25 +1,28 @@
 // @ts-check
-// A service: its success rate, its instances, their checks, its routing rules and its callers.
+// A service: its success rate, its instances, their checks, its routing rules with their history, and its callers.
 
-import { url } from "../../lib/api.js";
+import { token, url } from "../../lib/api.js";
 import { count } from "../../lib/format.js";
+import { mayReadAll } from "../../lib/identity.js";
 import { useData } from "../../lib/live.js";
 import { link } from "../../lib/router.js";
 import { html, useMemo } from "../../lib/ui.js";
 import { Checks } from "../../parts/checks.js";
-import { Empty, Heading, Show, Tabs } from "../../parts/page.js";
+import { Empty, Heading, IfReadable, Show, Tabs } from "../../parts/page.js";
 import { StatusBadge, StatusCounts, worst } from "../../parts/status.js";
 import { FailingInstances, figure, statusOf, Success, total, Unmeasured, useTraffic } from "../../parts/traffic.js";
 import { Callers } from "./callers.js";
+import { History } from "./history.js";
 import { Instances } from "./instances.js";
 import { Routing } from "./routing.js";
+import { Timeline } from "./timeline.js";
 
 /** @typedef {import("../../parts/status.js").Check} Check */
 /**
  * @typedef {object} Entry
  * @property {{ Node: string, Address: string, Meta: Record<string, string> | null }} Node
  * @property {{ ID: string, Service: string, Kind?: string, Address: string, Port: number, SocketPath?: string, Tags: string[] | null,
- *   Meta: Record<string, string> | null, Weights: { Passing: number, Warning: number }, Proxy?: any, ModifyIndex: number }} Service
+ *   Meta: Record<string, string> | null, Weights: { Passing: number, Warning: number }, Proxy?: any, CreateIndex: number, ModifyIndex: number }} Service
  * @property {Check[]} Checks
  */
 
@@ -39,19 +42,21 @@ export default function Service({ params: { name, tab } }) {
   const checks = useMemo(() => uniqueChecks(entries ?? []), [entries]);
   const failing = checks.filter(({ Status }) => Status !== "passing").length;
   const tabs = [
-    { key: "instances", label: html`Instances <span class="soft">${entries?.length}</span>`, show: () => html`<${Instances} entries=${entries} name=${name} endpoints=${traffic?.Endpoints} />` },
+    { key: "instances", label: html`Instances <span class="soft">${entries?.length}</span>`, show: () => html`<${Timeline} name=${name} /><${Instances} entries=${entries} name=${name} endpoints=${traffic?.Endpoints} />` },
     { key: "checks", label: failing ? `Checks, ${failing} failing` : "Checks", show: () => html`<${AllChecks} checks=${checks} />` },
-    { key: "routing", label: "Routing", show: () => html`<${Routing} name=${name} />` },
+    { key: "routing", label: "Routing", show: () => html`<${Routing} name=${name} instances=${entries} />` },
     { key: "callers", label: "Callers", show: () => html`<${Callers} name=${name} />` },
+    { key: "history", label: "History", show: () => html`<${History} name=${name} />` },
   ];
+  const needsSignIn = !token.value && !entries?.length && mayReadAll(["service", "node"]) === false;
   return html`<${Heading}
       title=${name}
       up=${{ label: "Services", href: link`services` }}
-      facts=${entries && html`${calls.Rate > 0 && html`<span><${Success} of=${calls} /> success, ${figure(calls.Rate)} calls/s</span>`}<span>${count(entries.length, "instance")}</span><${StatusCounts} counts=${counts} of="instance" />`}
+      facts=${entries && !needsSignIn && html`${calls.Rate > 0 && html`<span><${Success} of=${calls} /> success, ${figure(calls.Rate)} calls/s</span>`}<span>${count(entries.length, "instance")}</span><${StatusCounts} counts=${counts} of="instance" />`}
     />
     ${problem && html`<section class="card call-problem" aria-label="Failing calls"><${StatusBadge} status=${statusOf(problem)}>${problem.Text}<//><${FailingInstances} problem=${problem} max=${5} /></section>`}
     <${Show} data=${data} what="this service">
-      ${() => html`<${Tabs} tabs=${tabs} chosen=${tab === "topology" || tab === "intentions" ? "callers" : tab} href=${(/** @type {string} */ key) => link`services/${name}/` + key} />`}
+      ${() => needsSignIn ? html`<${IfReadable} what="services" needs=${["service", "node"]} />` : html`<${Tabs} tabs=${tabs} chosen=${tab === "topology" || tab === "intentions" ? "callers" : tab} href=${(/** @type {string} */ key) => link`services/${name}/` + key} />`}
     <//>
     <${Unmeasured} error=${error} />`;
 }
@@ -69,7 +74,7 @@ const CHECKS_MAX = 100;
 
 /** @param {{ checks: Check[] }} props */
 function AllChecks({ checks }) {
-  if (!checks.length) return html`<${Empty} title="No checks">Without a check, an instance counts as passing.<//>`;
+  if (!checks.length) return html`<${IfReadable} what="checks" needs=${["service", "node"]}><${Empty} title="No checks">Without a check, an instance counts as passing.<//><//>`;
   const shown = [...checks].sort((a, b) => Number(a.Status === "passing") - Number(b.Status === "passing")).slice(0, CHECKS_MAX);
   const of = (/** @type {Check} */ { Node, ServiceID, ServiceName }) =>
     ServiceID

@@ -6,7 +6,7 @@ import { count } from "../../lib/format.js";
 import { usePolled } from "../../lib/poll.js";
 import { link, useQuery } from "../../lib/router.js";
 import { html } from "../../lib/ui.js";
-import { Empty, Filter, Heading, Show } from "../../parts/page.js";
+import { Empty, Filter, Heading, IfReadable, Show } from "../../parts/page.js";
 import { Calls, figure, successRate, toneOf, total } from "../../parts/traffic.js";
 import { Graph } from "./graph.js";
 
@@ -23,9 +23,9 @@ function Reported({ traffic: { Edges, Services, Incomplete } }) {
   const [text, setText] = useQuery("filter");
   const [focus, setFocus] = useQuery("service");
   if (!Edges.length) {
-    return html`<${Empty} icon="topology" title="No calls reported">
+    return html`<${IfReadable} what="calls" needs=${["service"]}><${Empty} icon="topology" title="No calls reported">
       <p>SDKs and sidecars report their calls to the leader every five seconds. With access control, their token needs <code>service:write</code> on their own service.</p>
-    <//>`;
+    <//><//>`;
   }
   const terms = parseFilter(text);
   const edges = Edges.filter(({ Caller, Service, ErrorShare }) => {

@@ -1,0 +1,41 @@
+// @ts-check
+// Proposes subsets from what tells the instances of a service apart: version, tags, other metadata, ID.
+
+import { byName } from "../../lib/format.js";
+
+/** @typedef {import("./service.js").Entry} Entry */
+/** @typedef {{ name: string, filter: string }} Subset */
+
+/** The name of a subset is a DNS label. @param {string} text */
+const label = (text) => text.toLowerCase().replace(/[^a-z0-9]+/g, "-").slice(0, 59).replace(/^-|-$/g, "") || "canary";
+
+/** The subsets that contain an instance, the most telling first. @param {Entry} entry @returns {Subset[]} */
+function subsetsOf({ Service: { ID, Tags, Meta } }) {
+  const quote = JSON.stringify;
+  const equals = (/** @type {string} */ field, /** @type {string} */ value) => ({ name: label(value), filter: `${field} == ${quote(value)}` });
+  const meta = Object.entries(Meta ?? {}).filter(([key]) => !key.startsWith("callboard-"));
+  return [
+    ...(Meta?.version ? [equals("Service.Meta.version", Meta.version)] : []),
+    ...(Tags ?? []).map((tag) => ({ name: label(tag), filter: `${quote(tag)} in Service.Tags` })),
+    ...meta.map(([key, value]) => equals(/^[a-z]\w*$/i.test(key) ? `Service.Meta.${key}` : `Service.Meta[${quote(key)}]`, value)),
+    equals("Service.ID", ID),
+  ];
+}
+
+/** The filter that a name suggests; `not-v2` is the complement of `v2`. Empty if none. @param {string} name @param {Entry[]} instances */
+export function proposeFilter(name, instances) {
+  const all = instances.flatMap(subsetsOf);
+  const complement = all.find((subset) => `not-${subset.name}` === name);
+  return all.find((subset) => subset.name === name)?.filter ?? (complement ? `not (${complement.filter})` : "");
+}
+
+/** A split that sends a tenth of the calls to the instances that are like the newest one. @param {Entry[]} instances */
+export function proposeCanary(instances) {
+  const newestFirst = instances.toSorted(({ Service: a }, { Service: b }) => byName(b.Meta?.version ?? "", a.Meta?.version ?? "") || b.CreateIndex - a.CreateIndex);
+  const names = newestFirst.map((entry) => subsetsOf(entry).map(({ name }) => name));
+  const canary = names[0]?.find((name) => names.some((other) => !other.includes(name)));
+  if (!canary) return [{ Weight: 90, ServiceSubset: "stable" }, { Weight: 10, ServiceSubset: "canary" }];
+  const [other] = names.find((own) => !own.includes(canary)) ?? [];
+  const isComplement = names.every((own) => own.includes(other) !== own.includes(canary));
+  return [{ Weight: 90, ServiceSubset: isComplement ? other : `not-${canary}` }, { Weight: 10, ServiceSubset: canary }];
+}
