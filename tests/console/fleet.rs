@@ -20,6 +20,7 @@ fn run(script: &str, acl: &Value, variables: &[(&str, &str)]) {
     let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let settings = json!({
         "ui_config": {"enabled": true}, "connect": {"enabled": true}, "autopilot": {"cleanup_dead_servers": false}, "acl": acl,
+        "ports": {"serf_wan": -1},
     });
     let mut members = ["n1", "n2", "n3", "agent"].map(|name| {
         let flags: &[&str] = if name == "agent" { &[] } else { &["-server", "-bootstrap-expect", "3"] };
