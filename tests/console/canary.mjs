@@ -5,7 +5,7 @@ import { accessible, api, drive, fits, harness, until } from "./browser.mjs";
 import { callCheckout, deploy } from "./checkout.mjs";
 
 await deploy(1, "v1", 5);
-await deploy(2, "v1.1", 5);
+await deploy(2, undefined, 5);
 await callCheckout(30);
 const agent = await harness("address agent");
 const timeline = (at) => api("GET", `${at}/v1/traffic/timeline?service=checkout`);
@@ -52,10 +52,8 @@ await drive(async (page, { expect }) => {
   await page.getByRole("heading", { level: 1, name: "checkout-3" }).waitFor();
   await until("the instance's own lines", async () => (await charts.locator("path.line").count()) === 3);
   await fits(page, "instance");
-  for (const name of ["n1", "n2", "n3"]) {
-    const [{ ID, LatencyMs }] = (await timeline(await harness(`address ${name}`))).Instances;
-    assert.ok(ID === "checkout-3" && LatencyMs.at(-1) > 50, `${name}: ${ID} ${LatencyMs}`);
-  }
+  const [{ ID, LatencyMs }] = (await timeline(agent)).Instances;
+  assert.ok(ID === "checkout-3" && LatencyMs.at(-1) > 50, `${ID} ${LatencyMs}`);
 
   await page.goto(`${agent}/ui/dc1/services/checkout/history`);
   const rollBack = page.getByRole("region", { name: "Split" }).getByRole("button", { name: "Roll back" });

@@ -8,16 +8,15 @@ import { harness } from "./node.mjs";
 
 /** Starts and registers an instance. Its `delay` in milliseconds and the share of calls that are `failing` can be changed. */
 export async function deploy(number, version, delay) {
-  const instance = { delay, failing: 0, calls: 0 };
+  const instance = { delay, failing: 0 };
   let due = 0;
   const server = createServer((_, response) => {
-    instance.calls++;
     due = (due % 1) + instance.failing;
     response.statusCode = due >= 1 ? 500 : 200;
     setTimeout(() => response.end(), instance.delay);
   });
   await once(server.listen(0, "127.0.0.1"), "listening");
-  const Service = { Service: "checkout", ID: `checkout-${number}`, Port: server.address().port, Tags: [version], Meta: { version } };
+  const Service = { Service: "checkout", ID: `checkout-${number}`, Port: server.address().port, Meta: { version } };
   await put("/v1/catalog/register", { Node: `host-${number}`, Address: "127.0.0.1", Service });
   return instance;
 }

@@ -17,18 +17,24 @@ use crate::harness::{command, converse};
 /// Runs a script at `n1`. It can print `address NODE`, `kill NODE`, `start NODE` and `sidecar FLAGS`, and gets a line of JSON
 /// for each.
 fn run(script: &str, acl: &Value, variables: &[(&str, &str)]) {
+    run_at(["n1", "n2", "n3", "agent"], script, acl, variables);
+}
+
+/// As [`run`], with these servers and, last, the client agent.
+fn run_at<const N: usize>(names: [&str; N], script: &str, acl: &Value, variables: &[(&str, &str)]) {
+    let servers = (N - 1).to_string();
     let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let settings = json!({
         "ui_config": {"enabled": true}, "connect": {"enabled": true}, "autopilot": {"cleanup_dead_servers": false}, "acl": acl,
         "ports": {"serf_wan": -1},
     });
-    let mut members = ["n1", "n2", "n3", "agent"].map(|name| {
-        let flags: &[&str] = if name == "agent" { &[] } else { &["-server", "-bootstrap-expect", "3"] };
+    let mut members = names.map(|name| {
+        let flags: &[&str] = if name == "agent" { &[] } else { &["-server", "-bootstrap-expect", &servers] };
         Member::configured(name, folder.path(), flags, &settings.to_string())
     });
     members[1..].iter().for_each(|member| member.join(&members[0]));
     members.iter().for_each(wait_for_leader);
-    members[..3].iter_mut().for_each(Member::keep_ports);
+    members[..N - 1].iter_mut().for_each(Member::keep_ports);
     let mut command = command(script, members[0].http.address);
     let mut sidecars = Vec::new();
     converse(command.arg(MANAGEMENT).envs(variables.iter().copied()), |words| match words {
@@ -67,13 +73,14 @@ fn traffic_is_shown_at_every_node_and_survives_the_leader() {
 #[test]
 #[ignore = "needs Chromium: cargo verify"]
 fn a_first_canary_is_started_found_failing_and_rolled_back() {
-    run("canary.mjs", &json!({}), &[]);
+    // One server, because an election on a busy machine would start the charts again.
+    run_at(["n1", "agent"], "canary.mjs", &json!({}), &[]);
 }
 
 #[test]
 #[ignore = "takes minutes: cargo verify long console"]
 fn long_screenshot() {
-    run("screenshot.mjs", &json!({}), &[]);
+    run_at(["n1", "agent"], "screenshot.mjs", &json!({}), &[]);
 }
 
 #[test]

@@ -70,7 +70,19 @@ await drive(async (page, { expect }) => {
   await page.goto(`${node}/ui/dc1/kv/shop/limit/edit`);
   await press("Restore");
   await confirm("Restore");
-  await press("Purge");
+
+  // A token with the right to that key alone restores it from the directory.
+  expect(/403.*recurse/);
+  await api("PUT", "/v1/acl/policy", { Name: "limit", Rules: 'key "shop/limit" { policy = "write" }' }, root);
+  const narrow = await api("PUT", "/v1/acl/token", { Policies: [{ Name: "limit" }] }, root);
+  await api("DELETE", "/v1/kv/shop/limit", undefined, root);
+  await page.evaluate(() => sessionStorage.clear());
+  await page.goto(`${node}/ui/dc1/kv/shop/`);
+  await signIn(page, narrow.SecretID);
+  await press("Restore");
+  await confirm("Restore 1 key");
+  await page.getByRole("link", { name: "limit", exact: true }).click();
+  await press("Purge", history);
   await confirm("Purge");
   await history.getByRole("listitem").nth(1).waitFor({ state: "detached" });
   assert.ok((await api("GET", "/v1/history/kv/shop/limit", undefined, root)).every(({ Current }) => Current));

@@ -14,7 +14,7 @@ if (!inFleet) await shop();
 
 await drive(async (page, { expect }) => {
   // On a busy machine, there may be an election at any time.
-  const traffic = (at) => api("GET", `${at}/v1/traffic`).catch((error) => console.error(error.message));
+  const traffic = (at, rest = "") => api("GET", `${at}/v1/traffic${rest}`).catch((error) => console.error(error.message));
   if (!inFleet) expect(/500.*\/v1\//);
   for (const name of ["n1", "n2", "n3", "agent"]) {
     const at = await harness(`address ${name}`);
@@ -47,6 +47,8 @@ await drive(async (page, { expect }) => {
   await page.getByRole("combobox", { name: "Caller" }).selectOption("");
   await failing.getByText("by 1 process of storefront").waitFor();
   await accessible(page);
+
+  await until("the timeline at a follower", async () => (await traffic(follower, "/timeline?service=search"))?.Instances[0]?.LatencyMs.at(-1) >= 25);
 
   await page.goto(`${follower}/ui/dc1/services/storefront/instances/shop/storefront-1`);
   await page.getByText("In time").waitFor();

@@ -46,6 +46,9 @@ export function Confirm({ title, children, run, close, done, confirm, danger = f
   const isUnsaved = (changed ?? typed) && !busy;
   useUnsaved(isUnsaved);
   const cancel = () => mayDiscard(isUnsaved) && close();
+  const form = useRef(/** @type {HTMLFormElement | null} */ (null));
+  // In a long dialog, the error would be out of sight.
+  useEffect(() => void (problem && form.current?.scrollIntoView(false)), [problem]);
   const submit = async (/** @type {Event} */ event) => {
     event.preventDefault();
     // A dialog may have another one inside.
@@ -64,7 +67,7 @@ export function Confirm({ title, children, run, close, done, confirm, danger = f
     }
   };
   return html`<${Dialog} title=${title} close=${cancel} wide=${wide}>
-    <form onSubmit=${submit} onInput=${() => setTyped(true)}>
+    <form ref=${form} onSubmit=${submit} onInput=${() => setTyped(true)}>
       <div class="dialog-body">${children}</div>
       ${problem && html`<${Problem} error=${problem} />`}
       <div class="buttons">

@@ -45,7 +45,7 @@ export function Versions({ title, subject }) {
         (version, at) => html`<li key=${version.Version}>
           <span>
             <strong>${version.Action === "delete" ? "Deleted" : `Version ${version.Version}`}</strong>
-            ${version.Action === "set" && html` <span class="soft">${count(version.Size, "byte")}</span>`} ${version.Current && html`<span class="tag">Current</span>`}
+            ${version.Action === "set" && html` <span class="soft">· ${count(version.Size, "byte")}</span>`} ${version.Current && html`<span class="tag">Current</span>`}
           </span>
           <${Origin} version=${version} />
           <div class="actions">

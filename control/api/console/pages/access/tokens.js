@@ -100,7 +100,7 @@ function One({ id }) {
       ${token && id !== ANONYMOUS && html`<${Remove} token=${token} />`}
     <//>
     ${secret &&
-    html`<section class="card section" aria-label="New secret">
+    html`<section class="card section secret" aria-label="New secret">
       <h2>${token && token.SecretID !== secret ? "Copy the secret now: it cannot be shown again" : "The secret of the new token"}</h2>
       <${Code} text=${secret} />
     </section>`}

@@ -20,15 +20,17 @@ const LISTED = 12;
 export function Deleted({ prefix }) {
   const { value, error } = useData(`${keyHistory(prefix)}?deleted`, [["kv", prefix]]);
   const [shown, setShown] = useState(LISTED);
+  const [warning, setWarning] = useState("");
   if (error) return html`<p class="note">Deleted keys cannot be listed: ${error.message}</p>`;
   /** @type {Record<number, Version[]>} */
   const byVersion = {};
   for (const version of value ?? []) (byVersion[version.Version] ??= []).push(version);
   const deletions = Object.values(byVersion).sort(([a], [b]) => b.Version - a.Version);
-  if (!deletions.length) return null;
+  if (!deletions.length && !warning) return null;
   return html`<section class="card deleted" aria-label="Deleted keys">
-    <div class="card-head"><h2>Deleted keys</h2>${prefix && html`<${Purge} name="all keys in ${prefix}" path="${keyHistory(prefix)}?recurse" />`}</div>
-    <ul class="versions">${deletions.slice(0, shown).map((keys) => html`<${Deletion} key=${keys[0].Version} keys=${keys} />`)}</ul>
+    <div class="card-head"><h2>Deleted keys</h2>${prefix && html`<${Purge} name="all keys in ${prefix} (deleted or not)" path="${keyHistory(prefix)}?recurse" />`}</div>
+    ${warning && html`<p class="problem" role="alert">${warning}</p>`}
+    <ul class="versions">${deletions.slice(0, shown).map((keys) => html`<${Deletion} key=${keys[0].Version} keys=${keys} warn=${setWarning} />`)}</ul>
     ${deletions.length > shown && html`<button type="button" class="button small" onClick=${() => setShown(shown * 4)}>Show earlier deletions</button>`}
   </section>`;
 }
@@ -41,15 +43,21 @@ function rootOf(keys) {
   return root;
 }
 
-/** @param {{ keys: Version[] }} props */
-function Deletion({ keys }) {
+/** @param {{ keys: Version[], warn: (text: string) => void }} props */
+function Deletion({ keys, warn }) {
   const [root, number] = [rootOf(keys), count(keys.length, "key")];
   const restore = async () => {
-    const { Keys } = await write(`${keyHistory(root)}?recurse&version=${keys[0].Version}`);
+    const tree = `${keyHistory(root)}?recurse&version=${keys[0].Version}`;
+    const { Keys, Missing } = await write(tree).catch((error) => {
+      // A token may have the right to one key, and not to its name as a prefix.
+      if (error.status === 403 && keys.length === 1) return write(`${keyHistory(root)}?cas=0`);
+      throw error;
+    });
     notify(`Restored ${count(Keys.length, "key")}`);
+    if (Missing) warn(`The history lacks ${count(Missing, "key")} of that deletion. Only a snapshot or an export can bring them back.`);
   };
   return html`<li>
-    <span>${root && html`<a href=${page(root)}>${root}</a> `}${keys.length > 1 && html`<span class="soft">${number}</span>`}</span>
+    <span>${root && html`<a href=${page(root)}>${root}</a> `}${keys.length > 1 && html`<span class="soft">(${number})</span>`}</span>
     <${Origin} version=${keys[0]} />
     <div class="actions">
       <${Action} label="Restore" kind="small" title="Restore ${root || number}" confirm="Restore ${number}" run=${restore}>
