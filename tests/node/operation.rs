@@ -146,3 +146,21 @@ fn a_port_in_use_is_reported() {
     assert!(!process.wait(LIMIT).success());
     assert!(process.stderr().contains(&port), "the message contains the address: {}", process.stderr());
 }
+
+#[test]
+fn a_development_node_greets_with_its_console_unless_it_logs_json() {
+    let log_of = |flags: &[&str]| {
+        let mut node = Node::dev_with(flags);
+        node.process.terminate();
+        assert!(node.process.wait(callboard_tests::node::START_LIMIT).success());
+        (node.http.address, node.process.stderr())
+    };
+    let (http, log) = log_of(&[]);
+    assert!(
+        log.contains(&format!("Console  http://{http}/ui/")) && log.contains(&format!("serving http={http} ")),
+        "{log}"
+    );
+    assert!(!log.contains("Some(") && !log.contains("None"), "{log}");
+    let (http, log) = log_of(&["-log-json"]);
+    assert!(log.lines().all(|line| line.starts_with('{')) && log.contains(&format!(r#""http":"{http}""#)), "{log}");
+}

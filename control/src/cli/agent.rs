@@ -152,7 +152,9 @@ async fn agent(config: Config, process: Process) -> Result<(), Error> {
     for warning in &config.warnings {
         warn!(setting = warning, "setting should be changed");
     }
-    let (is_dev, domain, has_console) = (config.dev, config.domain.clone(), config.console);
+    // A reader of a JSON log expects nothing else on standard error.
+    let greets = config.dev && !config.log.json;
+    let (domain, has_console) = (config.domain.clone(), config.console);
     let pid_file = config.pid_file.clone();
     let on_sockets = config.net.http.first().map(ToString::to_string);
     let leaves = [config.cluster.leave_on_terminate, !config.cluster.skip_leave_on_interrupt];
@@ -179,7 +181,7 @@ async fn agent(config: Config, process: Process) -> Result<(), Error> {
         addresses_line["https"] = https.into();
     }
     print_line(&addresses_line.to_string());
-    if let Some(http) = server.http.filter(|_| is_dev && io::stderr().is_terminal()) {
+    if let Some(http) = server.http.filter(|_| greets) {
         print_note(welcome(reachable(http), server.dns.map(reachable), &domain, has_console));
     }
     let result = server.run().await;

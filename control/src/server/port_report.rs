@@ -1,14 +1,35 @@
-//! Logs at start which credentials a caller needs on each port.
+//! Logs at start the addresses of the ports, and which credentials a caller needs on each.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
+use tracing::field::display;
 use tracing::info;
 
 use super::options::server_name;
 use crate::config::{Config, TlsInterface};
 
-/// Logs one line for each open port.
+/// Logs the open ports.
 pub(super) fn log(
+    config: &Config,
+    http: Option<SocketAddr>,
+    https: Option<SocketAddr>,
+    dns: Option<SocketAddr>,
+    (grpc, grpc_tls): (Option<SocketAddr>, Option<SocketAddr>),
+) {
+    if !is_local_experiment(config) {
+        log_needs(config, http, https, dns, grpc.or(grpc_tls));
+    }
+    let [http, https, dns, grpc, grpc_tls] = [http, https, dns, grpc, grpc_tls].map(|address| address.map(display));
+    info!(http, https, dns, grpc, grpc_tls, "serving");
+}
+
+/// Whether this is a development node on loopback without access control, whose user needs no list of credentials.
+pub(super) fn is_local_experiment(config: &Config) -> bool {
+    let is_local = config.net.bind.is_loopback() && config.net.client.iter().all(IpAddr::is_loopback);
+    config.dev && is_local && !config.acl.enabled
+}
+
+fn log_needs(
     config: &Config,
     http: Option<SocketAddr>,
     https: Option<SocketAddr>,

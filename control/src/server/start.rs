@@ -35,7 +35,7 @@ use callboard_xds::{GrpcListener, Xds};
 use tokio::time::error::Elapsed;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
-use tracing::{error, info, warn};
+use tracing::{error, warn};
 
 use super::certificates::Certificates;
 use super::hooks::{
@@ -321,8 +321,7 @@ impl Server {
             let (udp, tcp) = listeners.dns.into_iter().unzip();
             tasks.spawn(dns::serve(finder, dns_options(&config), counters, udp, tcp, stop.clone()));
         }
-        port_report::log(&config, http, https, dns_address, grpc.0.or(grpc.1));
-        info!(?http, ?https, dns = ?dns_address, grpc = ?grpc.0, grpc_tls = ?grpc.1, "serving");
+        port_report::log(&config, http, https, dns_address, grpc);
         let node_name = config.node_name.clone();
         Ok(Server { http, https, dns: dns_address, reloader, node_name, cluster, local, tasks, stop, leave })
     }

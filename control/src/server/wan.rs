@@ -47,6 +47,7 @@ pub(super) fn open(config: &Config) -> Result<TcpListener, String> {
         _ => listen(address).map_err(|error| format!("the port for links, {address}, cannot be opened: {error}")),
     };
     match &opened {
+        Ok(_) if super::port_report::is_local_experiment(config) => {}
         Ok(_) => {
             let needs = if is_verified {
                 "the certificate of a server"

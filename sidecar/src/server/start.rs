@@ -257,10 +257,11 @@ impl Server {
         let ejections = tokio::spawn(ejection_log::run(Arc::clone(&directory)));
         let closing =
             tokio::spawn(close_unused(Arc::clone(&directory), workers.first().cloned(), config.timeouts.idle));
+        let listed: Vec<_> = addresses.upstreams.iter().map(|(name, address)| format!("{name}={address}")).collect();
         tracing::info!(
             admin = %addresses.admin,
             outbound = addresses.outbound.as_ref().map(tracing::field::display),
-            upstreams = ?addresses.upstreams,
+            upstreams = listed.join(" "),
             threads = config.threads,
             "sidecar started"
         );

@@ -87,7 +87,10 @@ impl Feed {
                     }
                 }
                 (Err(reason), server) => {
-                    debug!(?server, reason, "a server did not respond to this client agent");
+                    debug!(
+                        server = server.map(tracing::field::display),
+                        reason, "a server did not respond to this client agent"
+                    );
                     if let Some(server) = server {
                         self.servers.failed(server, Instant::now());
                         cluster.forwarder.client.disconnect(server);

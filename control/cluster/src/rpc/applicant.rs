@@ -52,8 +52,11 @@ impl Applicant<'_> {
             Ok::<_, Infallible>(response)
         });
         let served = http1::Builder::new().keep_alive(false).serve_connection(TokioIo::new(stream), respond);
-        let outcome = tokio::time::timeout(TIMEOUT, served).await;
-        debug!(?outcome, from = %self.address, "connection for a certificate ended");
+        let error = match tokio::time::timeout(TIMEOUT, served).await {
+            Ok(served) => served.err().map(|error| error.to_string()),
+            Err(elapsed) => Some(elapsed.to_string()),
+        };
+        debug!(error, from = %self.address, "connection for a certificate ended");
     }
 
     async fn answer(&self, request: Request<Incoming>) -> Result<Vec<u8>, String> {

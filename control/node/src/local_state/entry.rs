@@ -20,6 +20,15 @@ pub(super) enum Key {
     Check(CheckId),
 }
 
+impl fmt::Display for Key {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Key::Service(id) => write!(f, "service {id}"),
+            Key::Check(id) => write!(f, "check {id}"),
+        }
+    }
+}
+
 /// The permissions that an entry is written with, if the leader checks them.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Writer {

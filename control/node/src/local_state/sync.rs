@@ -172,17 +172,26 @@ impl Sync {
         let mut complete = true;
         for (key, result) in results {
             match result {
-                Ok(_) => info!(entry = ?key, "deregistered an entry of this node that its agent does not know"),
+                Ok(_) => {
+                    info!(entry = key.to_string(), "deregistered an entry of this node that its agent does not know")
+                }
                 Err(error) if is_final(&error) => {
                     let error = &error as &dyn std::error::Error;
                     if self.kept.insert(key.clone()) {
-                        warn!(entry = ?key, error, "could not deregister an entry that this agent does not know; retrying at each full sync");
+                        warn!(
+                            entry = key.to_string(),
+                            error,
+                            "could not deregister an entry that this agent does not know; retrying at each full sync"
+                        );
                     }
                 }
                 Err(error) => {
                     complete = false;
                     let error = &error as &dyn std::error::Error;
-                    debug!(entry = ?key, error, "deregistering an entry that this agent does not know failed; retrying");
+                    debug!(
+                        entry = key.to_string(),
+                        error, "deregistering an entry that this agent does not know failed; retrying"
+                    );
                 }
             }
         }
@@ -238,7 +247,10 @@ impl Sync {
         let reason = error.to_string();
         let known = self.refused.get(&key);
         if known.is_none_or(|known| known.reason != reason) {
-            warn!(entry = ?key, reason, "the registry refused a registration of this agent; retrying with growing pauses");
+            warn!(
+                entry = key.to_string(),
+                reason, "the registry refused a registration of this agent; retrying with growing pauses"
+            );
         }
         let pause = known.map_or(REFUSED.0, |known| (known.pause * 2).min(REFUSED.1));
         self.refused.insert(key, Refused { reason, pause, until: Instant::now() + pause });

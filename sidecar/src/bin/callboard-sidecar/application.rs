@@ -95,6 +95,6 @@ fn send(pid: Option<Pid>, signal: Signal) {
     if let Some(pid) = pid
         && let Err(error) = kill_process(pid, signal)
     {
-        tracing::warn!(%error, ?signal, "could not pass a signal on to the application");
+        tracing::warn!(%error, signal = signal.as_raw(), "could not pass a signal on to the application");
     }
 }
