@@ -8,6 +8,13 @@ groups:
         annotations:
           summary: "The control node {{ $labels.instance }} does not answer."
           action: "Look at its log. With three servers, the next failure stops all writes."
+      - alert: CallboardAgentDown
+        expr: up{job="callboard-agents"} == 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The client agent {{ $labels.node }} does not respond."
+          action: "Start it. If its host is gone for good: callboard force-leave {{ $labels.node }}"
       - alert: CallboardNoLeader
         expr: max(callboard_raft_is_leader) == 0
         for: 15s
@@ -16,7 +23,7 @@ groups:
           summary: "No control node leads: registrations, locks and writes of keys fail. Reads and calls go on."
           action: "The log of each server names the missing ones; start them. For a lost majority, see cluster.md."
       - alert: CallboardServerBehind
-        expr: scalar(max(callboard_raft_commit_index)) - callboard_raft_applied_index > 5000
+        expr: scalar(max(callboard_raft_commit_index)) - callboard_raft_applied_index{job!="callboard-agents"} > 5000
         for: 2m
         labels: {severity: warning}
         annotations:

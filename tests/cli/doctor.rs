@@ -218,7 +218,7 @@ fn each_fault_of_connection_tls_and_token_is_found_with_its_remedy() {
         (String::new(), "no token is set", "CONSUL_HTTP_TOKEN"),
         (format!("-token {weak}"), "operator:read", "add the permission"),
         (format!("-token {short}"), "(set by -token) expires in ", "log in again"),
-        (format!("-token {MANAGEMENT}"), "responds to consul.service.consul with: ", "set-agent-token default"),
+        (format!("-token {MANAGEMENT}"), "responds to consul.service.consul with: ", "set-agent-token dns"),
     ];
     for (flags, text, remedy) in faults {
         check(&run(&node, format!("doctor -o json {flags}").trim()), text, remedy);
@@ -229,4 +229,21 @@ fn each_fault_of_connection_tls_and_token_is_found_with_its_remedy() {
         found.iter().any(|found| found.0.contains("the certificate of") && found.0.contains("valid until")),
         "{found:#?}"
     );
+}
+
+#[test]
+fn dns_on_loopback_is_examined_from_another_address() {
+    let acl = format!(
+        r#"acl {{ enabled = true, default_policy = "deny", tokens {{ initial_management = "{MANAGEMENT}" }} }}"#
+    );
+    let node = Node::dev_with(&["-hcl", &acl, "-hcl", r#"addresses { dns = "127.0.0.2" }"#]);
+    let as_manager = |line: &str| finish(command(&node, line).env("CONSUL_HTTP_TOKEN", MANAGEMENT));
+    check(&as_manager("doctor -o json"), "responds to consul.service.consul with: ", "set-agent-token dns");
+    assert_eq!(as_manager(&format!("acl set-agent-token dns {MANAGEMENT}")).code, 0);
+    let passed = findings(&as_manager("doctor -o json"), &["ok"]);
+    assert!(
+        passed.iter().any(|(text, _)| text.ends_with("consul.service.consul, for its own host only")),
+        "{passed:?}"
+    );
+    assert_eq!(node.http.with_token(MANAGEMENT).get("/v1/agent/dns/web.db").status, 400);
 }

@@ -4,6 +4,9 @@ evaluation_interval: 15s
 tests:
   - interval: 15s
     input_series:
+      - {series: 'up{job="callboard-agents", node="web1"}', values: "1x8 0x20"}
+      - {series: 'callboard_raft_commit_index{job="callboard", instance="b"}', values: "9000x40"}
+      - {series: 'callboard_raft_applied_index{job="callboard-agents", node="web2"}', values: "0x40"}
       - {series: 'up{job="callboard", instance="a"}', values: "1x8 0x20"}
       - {series: 'callboard_raft_is_leader{instance="a"}', values: "1x8 0x20"}
       - {series: 'callboard_raft_is_leader{instance="b"}', values: "0x40"}
@@ -15,6 +18,14 @@ tests:
       - {series: 'callboard_client_outcomes_total{service="grpc", outcome="failure"}', values: "0+50x80"}
       - {series: 'callboard_client_outcomes_total{service="grpc", outcome="unanswered"}', values: "0+10x80"}
     alert_rule_test:
+      - {eval_time: 4m, alertname: CallboardServerBehind, exp_alerts: []}
+      - eval_time: 4m
+        alertname: CallboardAgentDown
+        exp_alerts:
+          - exp_labels: {severity: warning, job: callboard-agents, node: web1}
+            exp_annotations:
+              summary: "The client agent web1 does not respond."
+              action: "Start it. If its host is gone for good: callboard force-leave web1"
       - {eval_time: 1m, alertname: CallboardNoLeader, exp_alerts: []}
       - {eval_time: 1m, alertname: ServiceWithoutEndpoints, exp_alerts: []}
       - eval_time: 4m

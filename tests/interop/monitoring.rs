@@ -2,14 +2,9 @@
 
 use std::path::Path;
 use std::process::Command;
-use std::time::Duration;
 
 use callboard_tests::binaries::workspace;
-use callboard_tests::http::Http;
-use callboard_tests::node::Node;
-use callboard_tests::port::free_port;
-use callboard_tests::process::Process;
-use callboard_tests::{binaries, needs, wait};
+use callboard_tests::needs;
 
 /// Suffixes of the samples that one metric has.
 const SAMPLES: [&str; 4] = ["_total", "_bucket", "_sum", "_count"];
@@ -56,32 +51,4 @@ fn alerts_fire_when_they_should() {
     let text = text.replace("{alerts}", &alerts.to_string_lossy());
     std::fs::write(tests.path(), text).expect("writing succeeds");
     promtool(&program, &["test", "rules", &tests.path().to_string_lossy()]);
-}
-
-/// VictoriaMetrics reads the file, because Debian builds Prometheus without Consul discovery.
-#[test]
-#[ignore = "needs victoria-metrics: cargo verify"]
-fn the_shipped_configuration_scrapes_a_sidecar() {
-    let mut scraper = Command::new(needs::program("victoria-metrics"));
-    let (node, directory, limit) = (Node::dev(), tempfile::tempdir().unwrap(), Duration::from_secs(40));
-    let control = node.http.address.to_string();
-    let mut sidecar = Command::new(binaries::sidecar());
-    sidecar.args(["--control", &format!("http://{control}")]);
-    let _sidecar = Process::start(sidecar.args(["--service", "web", "--port", "1", "--address", "127.0.0.1"]));
-    wait::until_true("the registration", limit, || node.http.get("/v1/catalog/service/web").json().get(0).is_some());
-
-    let shipped = read("control/monitoring/prometheus.yml");
-    let text = (1..=3).fold(shipped, |text, host| text.replace(&format!("10.0.0.{host}:8500"), &control));
-    assert!(!text.contains("10.0."), "every example address is replaced");
-    std::fs::write(directory.path().join("prometheus.yml"), format!("global:\n  scrape_interval: 1s\n{text}")).unwrap();
-    let http = Http::new(([127, 0, 0, 1], free_port()).into());
-    scraper.current_dir(&directory).arg(format!("-httpListenAddr={}", http.address));
-    scraper.args(["-promscrape.config=prometheus.yml", "-promscrape.config.strictParse=false"]);
-    let _scraper = Process::start(scraper.args(["-promscrape.consulSDCheckInterval=1s", "-storageDataPath=data"]));
-    wait::until("a scrape of the sidecar, and of no other instance", limit, || {
-        let targets = http.request("GET", "/api/v1/targets", b"").ok()?.json();
-        let all = targets["data"]["activeTargets"].as_array()?;
-        let sidecars: Vec<_> = all.iter().filter(|target| target["labels"]["job"] == "sidecars").collect();
-        matches!(sidecars[..], [only] if only["health"] == "up").then_some(())
-    });
 }

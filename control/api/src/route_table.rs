@@ -10,7 +10,7 @@ use serde_json::{Map, Value};
 
 use crate::handlers::{
     acl, agent, catalog, changes, config_entry, connect, coordinate, decisions, event, gateway, health, history, kv,
-    operator, query, resolve, session, snapshot, status, traffic, txn, ui, xds,
+    operator, prometheus, query, resolve, session, snapshot, status, traffic, txn, ui, xds,
 };
 use crate::route::{self, Operation, Route, ready};
 use crate::route_schema::schema_of;
@@ -34,6 +34,7 @@ const FAMILIES: &[&[Route]] = &[
     agent::self_info::ROUTES,
     agent::members::ROUTES,
     agent::connect::ROUTES,
+    agent::dns::ROUTES,
     catalog::read::ROUTES,
     catalog::write::ROUTES,
     changes::rows::ROUTES,
@@ -55,6 +56,7 @@ const FAMILIES: &[&[Route]] = &[
     operator::raft::ROUTES,
     operator::snapshots::ROUTES,
     operator::usage::ROUTES,
+    prometheus::ROUTES,
     query::ROUTES,
     resolve::ROUTES,
     session::ROUTES,

@@ -129,6 +129,10 @@ pub(crate) const TABLE: &[(&str, &str, &str, Needs)] = &[
     // The agent.
     ("GET", "/v1/agent/self", "", Read(r#"'agent:read' on "n1""#)),
     ("GET", "/metrics", "", Read(r#"'agent:read' on "n1""#)),
+    ("GET", "/v1/agent/dns/web", "", Read(r#"'agent:read' on "n1""#)),
+    ("GET", "/v1/prometheus/agents", "", KnownToken),
+    ("GET", "/v1/prometheus/sidecars", "", Rows("[]", r#""db""#)),
+    ("GET", "/v1/prometheus/services", "", Rows(r#""web""#, r#""db""#)),
     ("GET", "/v1/agent/members", "", Rows(r#""n1""#, r#""n2""#)),
     ("GET", "/v1/agent/services", "", Rows(r#""web-2""#, r#""db""#)),
     ("GET", "/v1/agent/checks", "", Rows("disk", "db-check")),

@@ -92,3 +92,39 @@ fn statsd_dogstatsd_and_statsite_get_the_metrics() {
     }
     assert!(lines.contains("\nconsul.n1.state.kv_entries:1|g\n"), "{lines}");
 }
+
+#[test]
+fn the_metrics_have_the_format_that_their_content_type_names() {
+    let reply = Node::dev().http.get("/metrics").ok();
+    assert_eq!(reply.header("content-type"), Some("text/plain; version=0.0.4; charset=utf-8"));
+    let text = reply.text();
+    for line in text.lines().filter(|line| !line.starts_with("# HELP ") && !line.starts_with("# TYPE ")) {
+        let name = line.split([' ', '{']).next().unwrap();
+        let family = ["_bucket", "_sum", "_count"].iter().find_map(|end| name.strip_suffix(end)).unwrap_or(name);
+        assert!(text.contains(&format!("# HELP {family} ")) && text.contains(&format!("# TYPE {family} ")), "{line}");
+    }
+}
+
+#[test]
+fn scrape_targets_are_the_ports_that_prometheus_can_reach() {
+    let node = Node::dev();
+    let targets = |path: &str| node.http.get(&format!("/v1/prometheus/{path}")).ok().json();
+    for (address, admin_host, expected) in [
+        ("", None, Some("192.0.2.1:9102")),
+        ("2001:db8::1", None, Some("[2001:db8::1]:9102")),
+        ("192.0.2.2", Some("192.0.2.3"), Some("192.0.2.3:9102")),
+        ("192.0.2.2", Some("::1"), None),
+        ("localhost", Some("127.0.0.1"), Some("127.0.0.1:9102")),
+    ] {
+        let mut row = serde_json::json!({"Node": "far", "Address": "192.0.2.1", "Service": {"ID": "web-1", "Service": "web",
+            "Address": address, "Port": 80, "Tags": ["metrics"], "Meta": {"callboard-admin-port": "9102"}}});
+        if let Some(host) = admin_host {
+            row["Service"]["Meta"]["callboard-admin-host"] = host.into();
+        }
+        let _ = node.http.put_json("/v1/catalog/register", &row).ok();
+        assert_eq!(targets("sidecars")[0]["targets"][0].as_str(), expected, "{row}");
+    }
+    let labels = serde_json::json!({"node": "far", "instance": "web-1", "__meta_callboard_service": "web"});
+    assert_eq!(targets("services?tag=metrics"), serde_json::json!([{"targets": ["localhost:80"], "labels": labels}]));
+    assert_eq!(node.http.get("/v1/prometheus/agents?port=https").status, 400);
+}

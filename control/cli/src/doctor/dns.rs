@@ -1,55 +1,51 @@
-//! Queries the node's DNS server.
+//! Queries the node's DNS server from where its clients are: from here, or from its own host if it listens on loopback.
 
 use std::net::SocketAddr;
-use std::time::Duration;
 
-use hickory_proto::op::{Message, Query, ResponseCode};
-use hickory_proto::rr::{Name, RecordType};
-use tokio::net::{UdpSocket, lookup_host};
+pub(super) use callboard_node::dns::probe::Reply;
+use callboard_node::dns::probe::ask;
+use serde_json::Value;
 
-/// The timeout for a response.
-const ANSWER_MAX: Duration = Duration::from_secs(2);
+use crate::client::{Api, Target};
+use crate::error::Failure;
+use crate::sight::Sight;
 
-/// The DNS server's response.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Reply {
-    /// The number of addresses returned.
-    Addresses(usize),
-    /// The name of the response code.
-    Refused(String),
+/// The DNS server of a node.
+#[derive(Debug)]
+pub(super) struct DnsServer {
+    host: String,
+    pub(super) port: u16,
+    pub(super) domain: String,
+    /// Whether it listens only on loopback, and not at the address of the API.
+    pub(super) is_private: bool,
 }
 
-/// Asks a server for the addresses of a name.
-///
-/// # Errors
-/// The reason, if there is no response.
-pub(super) async fn ask(host: &str, port: u16, name: &str) -> Result<Reply, String> {
-    let exchange = tokio::time::timeout(ANSWER_MAX, exchange(host, port, name));
-    exchange.await.unwrap_or_else(|_| Err(format!("no response within {}s", ANSWER_MAX.as_secs())))
-}
+impl DnsServer {
+    /// Reads the `DebugConfig` of the node at `host`; `None` if it has no DNS server.
+    pub(super) fn of(host: &str, settings: &Value) -> Option<DnsServer> {
+        let port = u16::try_from(settings["DNSPort"].as_u64()?).ok().filter(|port| *port > 0)?;
+        let domain = settings["DNSDomain"].as_str().unwrap_or("consul").trim_end_matches('.').to_owned();
+        let is_private = |listener: &Value| {
+            let address = listener.as_str().and_then(|text| text.parse::<SocketAddr>().ok());
+            address.is_some_and(|it| it.ip().is_loopback() && host.trim_matches(['[', ']']).parse() != Ok(it.ip()))
+        };
+        let is_private = settings["DNSAddrs"].as_array().is_some_and(|all| all.iter().all(is_private));
+        Some(DnsServer { host: host.to_owned(), port, domain, is_private })
+    }
 
-async fn exchange(host: &str, port: u16, name: &str) -> Result<Reply, String> {
-    let host = host.trim_start_matches('[').trim_end_matches(']');
-    let found = lookup_host((host, port)).await.map_err(|error| error.to_string())?.next();
-    let server = found.ok_or_else(|| format!("{host} has no address"))?;
-    let mut question = Message::query();
-    question.add_query(Query::query(Name::from_ascii(name).map_err(|error| error.to_string())?, RecordType::A));
-    let bytes = question.to_vec().map_err(|error| error.to_string())?;
-    let reply = send(server, &bytes).await.map_err(|error| error.to_string())?;
-    let reply = Message::from_vec(&reply).map_err(|error| format!("malformed response: {error}"))?;
-    Ok(match reply.metadata.response_code {
-        ResponseCode::NoError => Reply::Addresses(reply.answers.len()),
-        code => Reply::Refused(code.to_string()),
-    })
-}
-
-async fn send(server: SocketAddr, question: &[u8]) -> std::io::Result<Vec<u8>> {
-    let own = if server.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" };
-    let socket = UdpSocket::bind(own).await?;
-    socket.connect(server).await?;
-    socket.send(question).await?;
-    let mut reply = vec![0; 4096];
-    let length = socket.recv(&mut reply).await?;
-    reply.truncate(length);
-    Ok(reply)
+    /// Returns the response for the name of a service, or why there is none.
+    ///
+    /// # Errors
+    /// If the node cannot be reached any more.
+    pub(super) async fn look_up(&self, api: &Api, service: &str) -> Result<Result<Reply, String>, Failure> {
+        let by_node = match self.is_private {
+            true => api.look_if_known(Target::of("/v1/agent/dns/", service)).await?,
+            false => None,
+        };
+        Ok(match by_node {
+            Some(Sight::Seen { value, .. }) => Ok(value),
+            Some(Sight::Denied(reason) | Sight::Failed(reason)) => Err(reason),
+            None => ask(&self.host, self.port, &format!("{service}.service.{}.", self.domain)).await,
+        })
+    }
 }

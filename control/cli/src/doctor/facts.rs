@@ -57,8 +57,8 @@ pub(super) async fn gather(flags: &ClientFlags, service: Option<&str>) -> Result
     let node = node::examine(&flags, &api, host).await?;
     facts.cluster = Some(status::examine(&flags).await?);
     if let Some(service) = service {
-        let dns = host.zip(node.dns.as_ref().map(|(port, _)| *port));
-        facts.service = Some(service::examine(&api, service, dns, node.domain()).await?);
+        let dns = node.dns.as_ref().map(|(server, _)| server);
+        facts.service = Some(service::examine(&api, service, dns).await?);
     }
     facts.node = Some(node);
     Ok(facts)

@@ -6,7 +6,7 @@ use callboard_node::scheduled_snapshots::SnapshotReport;
 use callboard_node::telemetry::RejectionReport;
 use serde_json::Value;
 
-use super::dns;
+use super::dns::{DnsServer, Reply};
 use crate::client::{Api, ClientFlags, Target};
 use crate::error::Failure;
 use crate::sight::Sight;
@@ -33,19 +33,7 @@ pub(super) struct NodeFacts {
     /// Its metrics as Prometheus text.
     pub(super) metrics: Option<String>,
     /// The DNS response for the node's own service; none if it has no DNS server, or its port is unknown.
-    pub(super) dns: Option<(u16, Result<dns::Reply, String>)>,
-}
-
-impl NodeFacts {
-    /// A setting of the node.
-    pub(super) fn setting(&self, name: &str) -> Option<&Value> {
-        self.own.value().map(|own| &own["DebugConfig"][name]).filter(|value| !value.is_null())
-    }
-
-    /// The domain of its DNS server.
-    pub(super) fn domain(&self) -> &str {
-        self.setting("DNSDomain").and_then(Value::as_str).unwrap_or("consul").trim_end_matches('.')
-    }
+    pub(super) dns: Option<(DnsServer, Result<Reply, String>)>,
 }
 
 /// Reads the facts.
@@ -80,10 +68,9 @@ pub(super) async fn examine(flags: &ClientFlags, api: &Api, host: Option<&str>) 
         metrics: metrics.ok().map(|answer| String::from_utf8_lossy(&answer.body).into_owned()),
         dns: None,
     };
-    let port = facts.setting("DNSPort").and_then(Value::as_i64).and_then(|port| u16::try_from(port).ok());
-    if let (Some(host), Some(port)) = (host, port.filter(|port| *port > 0)) {
-        let question = format!("consul.service.{}.", facts.domain());
-        facts.dns = Some((port, dns::ask(host, port, &question).await));
+    if let Some(server) = host.zip(facts.own.value()).and_then(|(host, own)| DnsServer::of(host, &own["DebugConfig"])) {
+        let reply = server.look_up(api, "consul").await?;
+        facts.dns = Some((server, reply));
     }
     Ok(facts)
 }

@@ -51,8 +51,7 @@ pub(super) struct Instance {
 pub(super) async fn examine(
     api: &Api,
     name: &str,
-    dns_server: Option<(&str, u16)>,
-    domain: &str,
+    dns_server: Option<&dns::DnsServer>,
 ) -> Result<ServiceFacts, Failure> {
     let mut entries: Sight<Vec<ServiceEntry>> = api.look(Target::of("/v1/health/service/", name)).await?;
     fill_outputs(api, entries.value_mut().into_iter().flatten().flat_map(|entry| &mut entry.checks)).await?;
@@ -73,7 +72,7 @@ pub(super) async fn examine(
     let (entries, _) = rule_entries(api).await?;
     let rules = compile(&entries.into_iter().collect(), name, "").map(drop).map_err(|error| error.to_string());
     let dns = match dns_server {
-        Some((host, port)) => Some(dns::ask(host, port, &format!("{name}.service.{domain}.")).await),
+        Some(server) => Some(server.look_up(api, name).await?),
         None => None,
     };
     Ok(ServiceFacts { name: name.to_owned(), instances, near, rules, dns })

@@ -13,6 +13,7 @@ mod framing;
 mod lookup;
 mod message;
 mod options;
+pub mod probe;
 mod recursor;
 mod remote;
 mod respond;

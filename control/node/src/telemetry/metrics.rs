@@ -11,7 +11,7 @@ use std::time::Instant;
 use callboard_cluster::Cluster;
 use callboard_cluster::timings::Timings;
 use http::Response;
-use prometheus_client::encoding::text::{encode, encode_registry};
+use prometheus_client::encoding::text::encode_registry;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
@@ -184,23 +184,39 @@ impl Telemetry {
         &self.dns
     }
 
-    /// The Prometheus text.
+    /// The metrics in Prometheus' text format 0.0.4.
     #[must_use]
     pub fn render(&self, cluster: &Cluster, datacenters: &[DatacenterReport]) -> String {
         self.state.read(cluster, &self.dns);
         let mut text = String::with_capacity(16 * 1024);
         let remote = encode_registry(&mut text, &super::datacenters::series(datacenters));
-        if remote.and_then(|()| encode(&mut text, &self.series)).is_err() {
+        if remote.and_then(|()| encode_registry(&mut text, &self.series)).is_err() {
             // Writing to a String cannot fail; if it did, the operator would see this line.
             let _ = writeln!(text, "# encoding failed");
         }
-        text
+        with_full_counter_names(&text)
     }
 
     /// The routes with metrics of their own.
     pub fn routes(&self) -> impl Iterator<Item = &'static str> {
         self.routes.iter().map(|route| route.name)
     }
+}
+
+/// The library writes OpenMetrics, where `HELP` and `TYPE` name a counter without the `_total` of its samples. In the text
+/// format, such samples would have no type.
+fn with_full_counter_names(open_metrics: &str) -> String {
+    let mut text = String::with_capacity(open_metrics.len());
+    let mut lines = open_metrics.lines().peekable();
+    while let Some(line) = lines.next() {
+        let type_line = if line.starts_with("# HELP ") { lines.peek().copied() } else { Some(line) };
+        match type_line.and_then(|line| line.strip_prefix("# TYPE ")?.strip_suffix(" counter")) {
+            Some(name) => text += &line.replacen(name, &format!("{name}_total"), 1),
+            None => text += line,
+        }
+        text.push('\n');
+    }
+    text
 }
 
 impl StateGauges {

@@ -3,6 +3,7 @@
 pub(crate) mod checks;
 pub(crate) mod connect;
 mod definition;
+pub(crate) mod dns;
 pub(crate) mod health;
 pub(crate) mod instances;
 pub(crate) mod maintenance;

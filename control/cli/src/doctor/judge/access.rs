@@ -60,21 +60,25 @@ fn token(findings: &mut Findings, node: &NodeFacts, now: i64) {
 }
 
 fn dns(findings: &mut Findings, node: &NodeFacts) {
-    let name = format!("consul.service.{}", node.domain());
-    match &node.dns {
-        None if node.own.value().is_none() => {
-            findings.skipped(Part::Dns, "the token may not read the port of the DNS server");
-        }
-        None => findings.skipped(Part::Dns, "the node has no DNS server, or is reached over a Unix socket"),
-        Some((port, Err(reason))) => findings.failed(
+    let Some((server, reply)) = &node.dns else {
+        let reason = match node.own.value() {
+            None => "the token may not read the port of the DNS server",
+            Some(_) => "the node has no DNS server, or is reached over a Unix socket",
+        };
+        return findings.skipped(Part::Dns, reason);
+    };
+    let (port, name) = (server.port, format!("consul.service.{}", server.domain));
+    match reply {
+        Err(reason) => findings.failed(
             Part::Dns,
             format!("the DNS server on port {port} does not respond: {reason}"),
             "open the port (UDP and TCP); a server that listens only on loopback needs addresses.dns or client_addr",
         ),
-        Some((port, Ok(Reply::Addresses(count)))) if *count > 0 => {
-            findings.ok(Part::Dns, format!("the DNS server on port {port} resolves {name}"));
+        Ok(Reply::Addresses(count)) if *count > 0 => {
+            let reach = if server.is_private { ", for its own host only" } else { "" };
+            findings.ok(Part::Dns, format!("the DNS server on port {port} resolves {name}{reach}"));
         }
-        Some((port, Ok(reply))) => {
+        Ok(reply) => {
             let answer = match reply {
                 Reply::Refused(code) => code.clone(),
                 Reply::Addresses(_) => "no address".to_owned(),
@@ -82,8 +86,8 @@ fn dns(findings: &mut Findings, node: &NodeFacts) {
             findings.failed(
                 Part::Dns,
                 format!("the DNS server on port {port} responds to {name} with: {answer}"),
-                "DNS reads with the node's default token, which needs node:read and service:read: \
-                 callboard acl set-agent-token default TOKEN",
+                "DNS reads with the node's dns token, which needs node:read and service:read: \
+                 callboard acl set-agent-token dns TOKEN; after `callboard init`, run finish.sh",
             );
         }
     }

@@ -51,7 +51,7 @@ pub(super) fn judge(findings: &mut Findings, service: &ServiceFacts) {
         findings.failed(
             Part::Service,
             format!("DNS has no address for {name}, although an instance is healthy"),
-            format!("the node's default token needs service:read on {name}, and node:read"),
+            format!("the node's dns token needs service:read on {name}, and node:read"),
         );
     }
 }

@@ -1,0 +1,44 @@
+//! `/v1/agent/dns/…`: the node queries its own DNS port, which `doctor` on another host cannot reach on loopback.
+
+use std::net::SocketAddr;
+
+use callboard_node::dns::probe::{Reply, ask};
+use callboard_proto::acl::{Level, Resource};
+
+use crate::input::clip;
+use crate::reply::{Failure, Response, json};
+use crate::request::Call;
+use crate::route::{Route, get};
+use crate::route_schema::schema_of;
+
+pub(crate) const ROUTES: &[Route] = &[Route {
+    path: "/v1/agent/dns/",
+    operations: &[get("Look up a service at the DNS port of this node", |call| Box::pin(look_up(call)))
+        .of("service")
+        .local()
+        .returns(schema_of::<Reply>())
+        .extension()],
+}];
+
+const LABEL_LENGTH: usize = 63;
+
+async fn look_up(call: &Call<'_>) -> Result<Response, Failure> {
+    let (identity, service) = (&call.api.identity, call.argument("Missing service name")?);
+    call.permit(Resource::Agent, identity.node_name.as_str(), Level::Read)?;
+    // The addresses of the servers are public: see `/v1/status/peers`.
+    if service != "consul" {
+        call.permit(Resource::Service, service, Level::Read)?;
+    }
+    // With a dot or a leading underscore, the name could select another service than the permitted one.
+    let is_plain = service.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
+    if !is_plain || service.starts_with(['_', '-']) || service.len() > LABEL_LENGTH {
+        return Err(Failure::BadRequest(format!("Invalid service name {:?}: it is not a DNS label", clip(service))));
+    }
+    let listener = identity.settings.load()["DNSAddrs"][0].as_str().and_then(|text| text.parse::<SocketAddr>().ok());
+    let (Some(listener), Ok(port)) = (listener, u16::try_from(identity.dns_port)) else {
+        return Err(Failure::NotFound("This node has no DNS server".to_owned()));
+    };
+    let name = format!("{service}.service.{}.", identity.domain.trim_end_matches('.'));
+    let reply = ask(&listener.ip().to_string(), port, &name).await.map_err(Failure::Refused)?;
+    Ok(json(&reply, call.pretty()))
+}
