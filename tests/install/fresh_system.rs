@@ -64,6 +64,9 @@ impl System {
         if let Some(folder) = setting("StateDirectory") {
             self.run(&format!("install -d -o {user} -g {user} -m 700 /var/lib/{folder}"));
         }
+        if let Some(folder) = setting("CacheDirectory") {
+            self.run(&format!("install -d -m 700 /var/cache/{folder}; chown {user} /var/cache/{folder}"));
+        }
         let socket = self.root.join(format!("run/{name}.notify"));
         let messages = UnixDatagram::bind(&socket).expect("binding a socket succeeds");
         messages.set_read_timeout(Some(LIMIT)).expect("setting a time limit succeeds");
@@ -137,7 +140,7 @@ fn long_the_packages_install_upgrade_and_leave_nothing_behind() {
 
     system.run("cd /tmp; dpkg --install callboard_*.deb; callboard init; sh cluster/s1/install.sh");
     let node = system.start("callboard");
-    system.run("cd /tmp/cluster; . ./env.sh; sh finish.sh; callboard status");
+    system.run("cd /tmp/cluster; . ./env.sh; sh finish.sh; callboard doctor");
     assert!(system.run("! sh /tmp/cluster/s1/install.sh").contains("has the data of a cluster"));
     node.stop(|| {});
 }

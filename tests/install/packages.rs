@@ -29,6 +29,7 @@ fn the_units_of_the_packages_start_both_programs() {
     for package in built.lines() {
         let _ = succeed(Command::new(&dpkg).arg("--extract").arg(package).arg(&root));
     }
+    check_licences(&root);
     let network = Namespace::make("packages");
     let socket = UnixDatagram::bind(folder.path().join("notify")).expect("binding a socket succeeds");
     socket.set_read_timeout(Some(LIMIT)).expect("setting a time limit succeeds");
@@ -49,22 +50,45 @@ fn the_units_of_the_packages_start_both_programs() {
     }
 }
 
+#[test]
+#[ignore = "needs lintian and the packages: cargo verify long packages"]
+fn long_lintian_finds_no_error() {
+    let files = fs::read_dir(binaries::packages()).unwrap().map(|entry| entry.unwrap().path());
+    let packages: Vec<_> = files.filter(|path| path.extension().is_some_and(|it| it == "deb")).collect();
+    assert!(packages.len() >= 2, "{packages:?}");
+    succeed(Command::new(needs::program("lintian")).args(["--fail-on", "error"]).args(packages));
+}
+
+/// Each package has the licences of what its binary contains, and of nothing else.
+fn check_licences(root: &Path) {
+    for (name, is_node) in [("callboard", true), ("callboard-sidecar", false)] {
+        let folder = root.join("usr/share/doc").join(name);
+        let list = fs::read_to_string(folder.join("copyright")).expect("the package has a copyright file");
+        let texts = succeed(Command::new("zcat").arg(folder.join("third-party-notices.gz")));
+        assert!(list.contains("\n  tokio 1.") && !list.contains("proptest"), "{list}");
+        assert!(texts.contains("Tokio Contributors"));
+        for part in ["\nopenraft 0.", "vendor/preact/LICENSE"] {
+            assert_eq!(texts.contains(part), is_node, "{name}: {part}");
+        }
+    }
+}
+
 /// Starts the program of a unit as systemd does, with the files of an unpacked package.
 fn start(name: &str, root: &Path, network: &Namespace, notify: &Path) -> Process {
     let here = |text: &str| {
         let prefix = |folder: &str| format!("{}{folder}", root.display());
         text.replace("/usr/bin/", &prefix("/usr/bin/")).replace("/etc/", &prefix("/etc/"))
     };
-    let path = root.join(format!("lib/systemd/system/{name}.service"));
+    let path = root.join(format!("usr/lib/systemd/system/{name}.service"));
     let unit = here(&fs::read_to_string(&path).expect("the package has a unit"));
     fs::write(&path, &unit).expect("writing succeeds");
     let analyze = needs::program("systemd-analyze");
     let said = succeed(Command::new(analyze).arg("verify").arg(&path));
     assert!(!said.contains(&format!("{name}.service")), "{said}");
-    let settings = root.join("etc/callboard/control/callboard.hcl");
+    let settings =
+        root.join("etc/callboard").join(if name == "callboard" { "control/callboard.hcl" } else { "sidecar.toml" });
     let text = fs::read_to_string(&settings).expect("the package has a configuration");
-    let data = root.join("data").display().to_string();
-    fs::write(&settings, text.replace("/var/lib/callboard", &data)).expect("writing succeeds");
+    fs::write(&settings, text.replace("/var/", &format!("{}/var/", root.display()))).expect("writing succeeds");
     let command = unit.lines().find_map(|line| line.strip_prefix("ExecStart=")).expect("a command");
     let mut words = command.split_whitespace();
     let program = words.next().expect("a program");

@@ -2,6 +2,7 @@
 FROM scratch
 COPY callboard /usr/bin/callboard
 COPY --chown=65532:65532 data /var/lib/callboard
+COPY doc /usr/share/doc
 USER 65532:65532
 VOLUME /var/lib/callboard
 EXPOSE 8300 8301 8301/udp 8500 8600 8600/udp

@@ -1,6 +1,7 @@
 //! Builds the Debian packages of the control node and the sidecar, with static binaries that run on every distribution,
 //! and the directories from which their container images are built.
 
+mod licences;
 mod programs;
 
 use std::fs::{self, Permissions};
@@ -10,6 +11,8 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::Parser;
+
+const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// Build callboard.deb and callboard-sidecar.deb with static binaries
 #[derive(Debug, Parser)]
@@ -24,6 +27,13 @@ struct Arguments {
     /// Target to build for [default: the host's target]
     #[arg(long, value_name = "TRIPLE")]
     target: Option<String>,
+    /// Maintainer of the packages; the default address receives no mail
+    #[arg(
+        long,
+        value_name = "NAME <ADDRESS>",
+        default_value = "The Callboard contributors <packages@callboard.invalid>"
+    )]
+    maintainer: String,
     /// Deprecated; has no effect
     #[arg(long = "no-profile", hide = true)]
     _no_profile: bool,
@@ -40,6 +50,9 @@ struct Programs {
 struct Package {
     /// The name of the package, of its binary and of its unit.
     name: &'static str,
+    /// The crate of the binary.
+    source: &'static str,
+    /// A summary, and further lines that begin with a space.
     about: &'static str,
     unit: &'static str,
     /// The configuration file: its path and its content.
@@ -48,6 +61,8 @@ struct Package {
     user: &'static str,
     /// The data that `purge` deletes.
     data: &'static str,
+    /// The cache that `purge` deletes: paths, separated by spaces.
+    cache: &'static str,
     /// The container file.
     container: &'static str,
 }
@@ -55,20 +70,29 @@ struct Package {
 const PACKAGES: [Package; 2] = [
     Package {
         name: "callboard",
-        about: "service discovery: control node and command line, compatible with Consul",
+        source: "callboard-control",
+        about: "service discovery: control node and command line, compatible with Consul\n \
+                A replicated registry of services, health checks and keys, served over\n \
+                Consul's HTTP API, DNS and xDS, with a web console.",
         unit: include_str!("../../systemd/callboard.service"),
         config: ("etc/callboard/control/callboard.hcl", include_str!("../debian/callboard.hcl")),
         user: "callboard",
         data: "/var/lib/callboard",
+        cache: "",
         container: include_str!("../container/callboard.Containerfile"),
     },
     Package {
         name: "callboard-sidecar",
-        about: "client-side load balancing on local ports, for any language",
+        source: "callboard-sidecar",
+        about: "client-side load balancing on local ports, for any language\n \
+                A proxy beside an application. It registers the application with Callboard\n \
+                or Consul, and balances its calls, with retries and mutual TLS.",
         unit: include_str!("../../../sidecar/systemd/callboard-sidecar.service"),
         config: ("etc/callboard/sidecar.toml", include_str!("../debian/sidecar.toml")),
         user: "",
         data: "",
+        // For a dynamic user, systemd makes the first a link to the second.
+        cache: "/var/cache/callboard-sidecar /var/cache/private/callboard-sidecar",
         container: include_str!("../container/sidecar.Containerfile"),
     },
 ];
@@ -79,6 +103,13 @@ const SCRIPTS: [(&str, &str); 3] = [
     ("prerm", include_str!("../debian/prerm")),
     ("postrm", include_str!("../debian/postrm")),
 ];
+
+/// Undoes the umask of the build, and lists the checksums for `dpkg --verify`.
+const FINISH: &str = "\
+find usr -type f -exec md5sum {} + >DEBIAN/md5sums
+sort -k 2 -o DEBIAN/md5sums DEBIAN/md5sums
+find . -type d -exec chmod 00755 {} +
+find usr/share DEBIAN/md5sums -type f -exec chmod 644 {} +";
 
 fn main() -> Result<()> {
     let arguments = Arguments::parse();
@@ -93,7 +124,7 @@ fn main() -> Result<()> {
     let native = if is_native { packed.clone() } else { programs::build(&host)? };
     let programs = Programs { packed, native };
     for package in &PACKAGES {
-        let path = package.assemble(&programs, architecture, &arguments.out)?;
+        let path = package.assemble(&programs, &target, &arguments.maintainer, &arguments.out)?;
         print_path(&path);
     }
     Ok(())
@@ -120,8 +151,8 @@ fn print_path(path: &Path) {
 
 impl Package {
     /// Makes the package file and returns its path.
-    fn assemble(&self, programs: &Programs, architecture: &str, out: &Path) -> Result<PathBuf> {
-        let version = env!("CARGO_PKG_VERSION");
+    fn assemble(&self, programs: &Programs, target: &str, maintainer: &str, out: &Path) -> Result<PathBuf> {
+        let (version, architecture) = (VERSION, architecture_of(target)?);
         let root = out.join(self.name);
         if root.exists() {
             fs::remove_dir_all(&root).with_context(|| format!("emptying {}", root.display()))?;
@@ -132,31 +163,52 @@ impl Package {
         let unit = self.unit.replace("/usr/local/bin/", "/usr/bin/");
         // The first line is for operators who copy the unit by hand.
         let unit = unit.split_once('\n').map_or(&*unit, |(_, rest)| rest);
-        write(&root, &format!("lib/systemd/system/{}.service", self.name), unit.as_bytes(), 0o644)?;
+        write(&root, &format!("usr/lib/systemd/system/{}.service", self.name), unit.as_bytes(), 0o644)?;
         let (config, text) = self.config;
         // A dynamic systemd user is in no group that could own the file.
         write(&root, config, text.as_bytes(), if self.user.is_empty() { 0o644 } else { 0o640 })?;
-        let licence = format!("Licence: MIT or Apache-2.0\n\n{}", include_str!("../../../LICENSE-MIT"));
-        write(&root, &format!("usr/share/doc/{}/copyright", self.name), licence.as_bytes(), 0o644)?;
+        self.document(target, maintainer, &root)?;
         self.describe(&programs.native.join(self.name), &root)?;
-        self.container_folder(&bytes, out)?;
+        self.container_folder(&bytes, &root, out)?;
         let (name, about, size) = (self.name, self.about, bytes.len() / 1024);
         // The scripts call useradd, and the units /bin/kill.
         let control = format!(
-            "Package: {name}\nVersion: {version}\nArchitecture: {architecture}\nMaintainer: Callboard\nSection: net\n\
+            "Package: {name}\nVersion: {version}\nArchitecture: {architecture}\nMaintainer: {maintainer}\nSection: net\n\
              Priority: optional\nDepends: passwd, procps\nInstalled-Size: {size}\nDescription: {about}\n"
         );
         write(&root, "DEBIAN/control", control.as_bytes(), 0o644)?;
         write(&root, "DEBIAN/conffiles", format!("/{config}\n").as_bytes(), 0o644)?;
         for (script, text) in SCRIPTS {
             let unit = format!("{name}.service");
-            let text = text.replace("{unit}", &unit).replace("{user}", self.user).replace("{data}", self.data);
+            let text = text
+                .replace("{unit}", &unit)
+                .replace("{user}", self.user)
+                .replace("{data}", [self.data, self.cache].join(" ").trim());
             let text = text.replace("{config}", &format!("/{config}"));
             write(&root, &format!("DEBIAN/{script}"), text.as_bytes(), 0o755)?;
         }
+        output(Command::new("sh").args(["-e", "-c", FINISH]).current_dir(&root))?;
         let path = out.join(format!("{name}_{version}_{architecture}.deb"));
         output(Command::new("dpkg-deb").args(["--root-owner-group", "--build"]).arg(&root).arg(&path))?;
         Ok(path)
+    }
+
+    /// Adds the licences, and the files that Debian's policy asks for.
+    fn document(&self, target: &str, maintainer: &str, root: &Path) -> Result<()> {
+        let (name, licences) = (self.name, licences::of(self.source, target)?);
+        let time = std::env::var("SOURCE_DATE_EPOCH").map_or("now".to_owned(), |seconds| format!("@{seconds}"));
+        let date = output(Command::new("date").args(["--utc", "-R", "--date", &time]))?;
+        let changelog = format!(
+            "{name} ({VERSION}) unstable; urgency=medium\n\n  * Build version {VERSION}.\n\n -- {maintainer}  {date}"
+        );
+        let folder = root.join("usr/share/doc").join(name);
+        write(&folder, "copyright", licences.copyright.as_bytes(), 0o644)?;
+        for (file, text) in [("changelog", changelog), ("third-party-notices", licences.texts)] {
+            write(&folder, file, text.as_bytes(), 0o644)?;
+            output(Command::new("gzip").args(["--best", "--no-name"]).arg(folder.join(file)))?;
+        }
+        let overrides = format!(include_str!("../debian/lintian-overrides"), name = name);
+        write(root, &format!("usr/share/lintian/overrides/{name}"), overrides.as_bytes(), 0o644)
     }
 
     /// Adds the completion scripts and the manual pages.
@@ -175,10 +227,11 @@ impl Package {
     }
 
     /// Writes the build context of the container image.
-    fn container_folder(&self, program: &[u8], out: &Path) -> Result<()> {
+    fn container_folder(&self, program: &[u8], root: &Path, out: &Path) -> Result<()> {
         let folder = out.join("container").join(self.name);
         write(&folder, "Containerfile", self.container.as_bytes(), 0o644)?;
         write(&folder, self.name, program, 0o755)?;
+        output(Command::new("cp").arg("-rT").arg(root.join("usr/share/doc")).arg(folder.join("doc")))?;
         if !self.data.is_empty() {
             // An empty image has no program that could create it.
             fs::create_dir_all(folder.join("data")).context("creating the data directory of the image")?;

@@ -22,9 +22,13 @@ pub(crate) fn build(target: &str) -> Result<PathBuf> {
     Ok(path::absolute(directory).context("finding the directory of the build")?.join(target).join("dist"))
 }
 
+/// The cargo that runs this program.
+pub(crate) fn cargo() -> Command {
+    Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
+}
+
 fn compile(package: &str, target: &str) -> Result<()> {
-    let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-    let mut command = Command::new(cargo);
+    let mut command = cargo();
     command.args(["build", "--profile", "dist", "--bins", "--package", package]);
     // With an explicit target, the flags do not apply to build scripts and procedural macros, which must be dynamic.
     command.args(["--target", target]).env("CARGO_ENCODED_RUSTFLAGS", flags(target).join("\x1f"));

@@ -73,7 +73,7 @@ const CONSUL_TEMPLATE: &str = "v0.41.1";
 /// Installs whatever is missing.
 pub(crate) fn everything() -> Outcome {
     // The others may need programs of the Debian packages. They mostly wait for downloads, so they run side by side.
-    let first = debian();
+    let first = debian(&DEBIAN);
     let others: [fn() -> Result<(), String>; 6] = [python, npm, consul, rs_consul, go, java];
     let others = std::thread::scope(|scope| {
         let running = others.map(|install| scope.spawn(install));
@@ -153,9 +153,10 @@ fn tool(name: &str, version: &str) -> Result<PathBuf, String> {
     Ok(program)
 }
 
-fn debian() -> Result<(), String> {
+/// Installs the Debian package of each program that is missing.
+pub(crate) fn debian(programs: &[(&str, &str)]) -> Result<(), String> {
     let missing: Vec<&str> =
-        DEBIAN.iter().filter(|(program, _)| !in_path(program)).map(|(_, package)| *package).collect();
+        programs.iter().filter(|(program, _)| !in_path(program)).map(|(_, package)| *package).collect();
     if missing.is_empty() {
         return Ok(());
     }

@@ -41,7 +41,7 @@ pub(crate) const STEPS: &[Step] = &[
     Step::new("clients", "Ansible, consul-client, py-consul's suite, a quiet gRPC stream and random xDS rules", || {
         soak("interop", "::long_", &[])
     }),
-    Step::new("packages", "the packages in a fresh Debian; needs root and debootstrap", packages),
+    Step::new("packages", "the packages in lintian and in a fresh Debian; needs root", packages),
     Step::new("seeds", "10,000 simulated clusters", || simulate(&["--", "--seeds", "10000"])),
     Step::new("bugs", "the simulator finds eight known bugs", || {
         simulate(&["--features", "bugs", "--", "--bug", "all"])
@@ -84,6 +84,7 @@ fn soak(binary: &str, name: &str, variables: &[(&str, &str)]) -> Outcome {
 }
 
 fn packages() -> Outcome {
+    install::debian(&[("lintian", "lintian"), ("debootstrap", "debootstrap")])?;
     run(&mut cargo(&["debian"]))?;
     soak("install", "::long_", &[])
 }
