@@ -16,6 +16,7 @@ mod facade;
 mod failures;
 mod history;
 mod import_consul;
+mod init;
 mod lock;
 mod mesh;
 mod migrate;

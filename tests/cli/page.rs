@@ -192,9 +192,11 @@ fn command_names() -> Vec<String> {
     while let Some(names) = open.pop() {
         let output = Command::new(binaries::control()).args(&names).arg("--help").output().expect("the program starts");
         let help = String::from_utf8_lossy(&output.stdout).into_owned();
-        let listed = help.lines().skip_while(|line| *line != "Commands:").skip(1).take_while(|line| !line.is_empty());
+        // The main help has several groups of commands.
+        let (start, end) = if names.is_empty() { ("Set up and run:", "Examples:") } else { ("Commands:", "") };
+        let listed = help.lines().skip_while(|line| *line != start).take_while(|line| *line != end);
         // A long description continues on a line that is indented further.
-        let listed = listed.filter(|line| !line.starts_with("   "));
+        let listed = listed.filter(|line| line.starts_with("  ") && !line.starts_with("   "));
         let below: Vec<&str> =
             listed.filter_map(|line| line.split_whitespace().next()).filter(|name| *name != "help").collect();
         if below.is_empty() {

@@ -6,6 +6,7 @@
 mod container;
 mod first_steps;
 mod fresh_system;
+mod hosts;
 mod manual;
 mod migration;
 mod packages;

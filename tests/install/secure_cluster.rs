@@ -1,57 +1,137 @@
-//! Runs the commands of the page about a secure cluster as they stand. All three servers are in one network of their own,
-//! because the page uses fixed addresses and ports.
+//! Follows the page about a secure cluster: runs each block of commands on the hosts that its first line names, and compares
+//! the output with the page. Then tries what the page only states.
 
+use std::collections::BTreeMap;
 use std::fs;
-use std::time::Duration;
+use std::process::Command;
+use std::time::{Duration, Instant};
 
-use callboard_tests::namespace::{Namespace, ip};
-use callboard_tests::{binaries, needs, wait};
+use callboard_tests::process::succeed;
+use callboard_tests::{binaries, needs};
 
-use crate::shell::{Session, commands};
+use crate::hosts::{Host, LIMIT, Switch};
 
-const LIMIT: Duration = Duration::from_secs(60);
+/// The reader's own computer.
+const OWN: &str = "own";
+/// The other hosts: the directory that the reader copies to each, and its address.
+const HOSTS: [(&str, &str); 8] = [
+    ("cluster/s1", "10.0.0.1"),
+    ("cluster/s2", "10.0.0.2"),
+    ("cluster/s3", "10.0.0.3"),
+    ("cluster/web1", "10.0.0.11"),
+    ("cluster/users1", "10.0.0.12"),
+    ("cluster/prometheus", "10.0.0.20"),
+    ("cluster-dc2/t1", "10.1.0.1"),
+    ("cluster-dc2/web2", "10.1.0.11"),
+];
+/// Blocks that begin with these commands only read, so they are repeated until the state is reached.
+const READS: [&str; 5] = ["curl ", "dig ", "promtool ", "callboard doctor", "callboard operator "];
+
+struct Site {
+    hosts: BTreeMap<String, Host>,
+    switch: Switch,
+}
+
+impl Site {
+    fn host(&mut self, name: &str) -> &mut Host {
+        if !self.hosts.contains_key(name) {
+            let (folder, address) =
+                HOSTS.iter().find(|(it, _)| it.ends_with(&format!("/{name}"))).expect("a known host");
+            let host = self.switch.host(name, address);
+            succeed(Command::new("cp").arg("-r").arg(self.hosts[OWN].home.path().join(folder)).arg(host.home.path()));
+            self.hosts.insert(name.to_owned(), host);
+        }
+        self.hosts.get_mut(name).expect("the host exists")
+    }
+
+    #[track_caller]
+    fn check(&mut self, name: &str, commands: &str, expected: &str) {
+        let (is_read, start) = (READS.iter().any(|read| commands.starts_with(read)), Instant::now());
+        loop {
+            match self.host(name).run(commands) {
+                Ok(printed) if expected.lines().all(|wanted| printed.lines().any(|line| fits(line, wanted))) => return,
+                _ if is_read && start.elapsed() < LIMIT => std::thread::sleep(Duration::from_millis(300)),
+                Ok(printed) | Err(printed) => {
+                    panic!("on {name}:\n{commands}\nprinted:\n{printed}\nexpected:\n{expected}")
+                }
+            }
+        }
+    }
+
+    #[track_caller]
+    fn refused(&mut self, name: &str, command: &str, reason: &str) {
+        let printed = self.host(name).run(command).expect_err(command);
+        assert!(printed.contains(reason), "{command}: {printed}");
+    }
+
+    /// A block for several hosts is written for the first of them.
+    fn follow(&mut self, page: &str) {
+        for rest in page.split("```sh\n").skip(1) {
+            let (block, rest) = rest.split_once("```\n").expect("the block ends");
+            let expected =
+                rest.strip_prefix("\n```text\n").and_then(|rest| rest.split("```").next()).unwrap_or_default();
+            let (names, commands) =
+                block.strip_prefix("# On ").and_then(|it| it.split_once('\n')).unwrap_or((OWN, block));
+            let names: Vec<_> =
+                names.split([' ', ',']).filter(|word| !["", "and", "likewise", "on"].contains(word)).collect();
+            for name in &names {
+                self.check(name, &commands.replace(names[0], name), expected);
+            }
+        }
+    }
+}
+
+/// Compares lines without regard to spaces. `…` stands for any text.
+fn fits(line: &str, wanted: &str) -> bool {
+    let (line, wanted) = (format!("\n{}\n", line.replace(' ', "")), format!("\n{}\n", wanted.replace(' ', "")));
+    wanted.split('…').try_fold(line.as_str(), |rest, part| Some(rest.split_once(part)?.1)).is_some()
+}
 
 #[test]
-#[ignore = "needs root for network namespaces: cargo verify"]
-fn the_page_about_a_secure_cluster_works_when_pasted() {
-    let bash = needs::program("bash");
-    let page = binaries::workspace().join("control/docs/secure-cluster.md");
-    let page = fs::read_to_string(page).expect("the page exists");
-    let blocks = commands(&page);
-    let [prepare, start, steps @ ..] = &blocks[..] else { panic!("the page has {} blocks", blocks.len()) };
-    let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
-    let network = Namespace::make("secure");
-    let programs = binaries::control().parent().expect("a program is in a directory").display().to_string();
-    let run = |folder: &str, script: &str| {
-        let script = format!("export PATH='{programs}':\"$PATH\"\ncd '{folder}'\n{script}");
-        Session::start(network.inside(&bash), &script)
-    };
-    let own = folder.path().display().to_string();
-    let mut prepared = run(&own, prepare);
-    assert!(prepared.0.wait(LIMIT).success(), "{}", prepared.0.stderr());
-    let servers: Vec<Session> = (1..=3)
-        .map(|server| {
-            ip(&["-n", network.name(), "addr", "add", &format!("10.0.0.{server}/32"), "dev", "lo"])
-                .expect("adding an address succeeds");
-            let copy = format!(
-                "mkdir s{server}\ncp server.hcl consul-agent-ca.pem dc1-server-consul-0* s{server}\ncd s{server}\n"
-            );
-            let start = start.replace("s1", &format!("s{server}")).replace("10.0.0.1", &format!("10.0.0.{server}"));
-            // On one host, only one of them can have the API on loopback.
-            let api = if server == 1 { String::new() } else { format!(" -client 10.0.0.{server}") };
-            run(&own, &format!("{copy}exec {}{api}\n", start.trim_end()))
-        })
-        .collect();
-    wait::until_true("a leader", LIMIT, || {
-        servers.iter().any(|server| server.0.stderr().contains("this node leads the cluster"))
-    });
-    let mut administration = run(&format!("{own}/s1"), &steps.concat());
-    assert!(administration.0.wait(LIMIT).success(), "{}", administration.0.stderr());
-    let printed = administration.0.stdout();
-    assert_eq!(
-        printed.lines().filter(|line| line.contains(":8300") && line.contains(" true ")).count(),
-        3,
-        "{printed}"
-    );
-    assert!(printed.contains("Restored snapshot") && printed.contains(r#""ServiceSubset": "canary""#), "{printed}");
+#[ignore = "needs Prometheus, and root for namespaces: cargo verify"]
+fn the_page_leads_from_init_to_a_whole_installation() {
+    for program in ["bash", "curl", "dig", "prometheus", "promtool", "python3", "setpriv", "useradd"] {
+        needs::program(program);
+    }
+    let page = fs::read_to_string(binaries::workspace().join("control/docs/secure-cluster.md")).unwrap();
+    let (primary, secondary) = page.split_once("## Add a datacenter").unwrap();
+    let switch = Switch::make();
+    let mut site = Site { hosts: [(OWN.to_owned(), switch.host(OWN, "10.0.0.100"))].into(), switch };
+    site.follow(primary);
+    site.check(OWN, "sh finish.sh; find . -type f -perm /077 | wc -l; stat -c %a .", "The cluster is ready\n0\n700");
+    site.check("web1", "ls /var/cache/callboard-sidecar/*", "");
+    site.refused("web1", "sh web1/install.sh", "has the data of a cluster");
+    hosts_have_only_the_rights_that_they_need(&mut site);
+    site.check(OWN, "mv web1 ..", "");
+    site.refused(OWN, "callboard init -client web1=10.0.0.13", "has a node web1 at 10.0.0.11");
+    site.follow(secondary);
+    a_host_joins_the_secondary_after_a_key_rotation(&mut site);
+}
+
+fn hosts_have_only_the_rights_that_they_need(site: &mut Site) {
+    site.refused(OWN, "grep -rf management.token web1 users1 prometheus", "exit code 1");
+    site.refused("web1", "callboard kv put a b", "Permission denied");
+    site.refused("web1", "curl -fsS http://10.0.0.12:21000/hello.txt", "curl: ");
+    for token in ["web1/sidecar.token", "prometheus/callboard.token"] {
+        site.refused(OWN, &format!("callboard kv get -token-file {token} a"), "Permission denied");
+        site.refused(OWN, &format!("callboard services register -token-file {token} -name users"), "Permission denied");
+    }
+    site.check(OWN, "callboard intention delete -yes web users", "");
+    site.check("web1", "curl -si http://127.0.0.1:9101/hello.txt", "HTTP/1.1 403 …");
+}
+
+fn a_host_joins_the_secondary_after_a_key_rotation(site: &mut Site) {
+    let rotate = r#"key=$(callboard keygen); callboard keyring -install "$key"; callboard keyring -use "$key"
+        callboard keyring -remove "$(awk -F'"' '/^encrypt/ {print $2}' t1/callboard.hcl)""#;
+    site.check(OWN, rotate, "");
+    site.check(OWN, "callboard init -client web2=10.1.0.11 -service web=8080 -upstream web=9101", "");
+    site.check(OWN, "callboard intention create -allow web web; callboard init -prometheus", "");
+    site.check("web2", "mkdir www; echo dc2 >www/name; python3 -m http.server -b 127.0.0.1 -d www 8080 &>log &", "");
+    site.check("web2", "sh web2/install.sh; systemctl enable --now callboard callboard-sidecar", "");
+    site.check("web2", "curl -s http://127.0.0.1:9101/name", "dc2");
+    site.check("web2", "dig @127.0.0.1 -p 8600 +short users.service.dc1.consul", "10.0.0.12");
+    let targets = "curl -s --cacert prometheus/callboard-ca.pem --oauth2-bearer $(cat prometheus/callboard.token) \
+        https://10.1.0.1:8501/v1/prometheus/agents";
+    site.check(OWN, targets, r#"[{"targets":["10.1.0.11:8501"],"labels":{"node":"web2"}}]"#);
+    site.check(OWN, "callboard doctor", "");
 }

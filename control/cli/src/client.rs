@@ -91,6 +91,12 @@ pub(crate) struct ClientFlags {
 }
 
 impl ClientFlags {
+    /// Creates a client to which neither flags nor the environment apply. It does not connect yet.
+    pub(crate) fn api_at(addresses: String, ca_file: PathBuf, token: Secret) -> Result<Api, Failure> {
+        let flags = Self { http_addr: Some(addresses), ca_file: Some(ca_file), token: Some(token), ..Self::default() };
+        Api::new(flags.settings(), &flags)
+    }
+
     /// The TLS settings of the flags.
     pub(crate) fn tls(&self) -> TlsOptions {
         TlsOptions {

@@ -3,7 +3,7 @@
 use clap::{ArgMatches, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
 use crate::error::{CommandResult, ExitCodes, Failure, Kind};
-use crate::help::{man, with_examples};
+use crate::help::{man, with_examples, with_groups};
 use crate::inventory::{checks, events, nodes};
 use crate::{
     acl, bridge, catalog, cluster, completion, config_entry, confirm, connect, data_dir, debug, doctor, event, exec,
@@ -67,7 +67,7 @@ enum Command {
     Import(Box<migrate::Import>),
     /// Show statistics of an agent
     Info(info::Info),
-    Init(init::Init),
+    Init(Box<init::Init>),
     /// Manage intentions, which decide which services may call each other
     Intention(intention::Intention),
     /// Make an agent join a cluster
@@ -127,8 +127,8 @@ pub fn definition(more: impl IntoIterator<Item = clap::Command>) -> clap::Comman
             command.mut_subcommands(|inner| completed(format!("{path} {}", inner.get_name()).trim_start(), inner));
         with_examples(path, confirm::with_flag(path, command))
     }
-    // Commands of the same display order are listed alphabetically.
-    completed("", Cli::command().subcommands(more).mut_subcommands(|command| command.display_order(0)))
+    // The manual page lists commands of the same display order alphabetically.
+    with_groups(completed("", Cli::command().subcommands(more).mut_subcommands(|command| command.display_order(0))))
 }
 
 /// Runs the command that `matches` names. `definition` is the whole command line, for completion and manual pages.
@@ -159,7 +159,7 @@ pub(crate) fn run(matches: &ArgMatches, definition: clap::Command, exit_codes: E
             Command::Grpc(grpc) => grpc::run(grpc).await,
             Command::Import(import) => migrate::import(*import).await,
             Command::Info(info) => info::run(info).await,
-            Command::Init(init) => init::run(init),
+            Command::Init(init) => init::run(*init).await,
             Command::Intention(intention) => intention::run(intention).await,
             Command::Join(join) => cluster::join(join).await,
             Command::Keygen => keygen::run(),

@@ -80,6 +80,14 @@ mod tests {
     }
 
     #[test]
+    fn the_help_has_every_command_in_one_group() {
+        let help = definition().render_help().to_string();
+        for name in definition().get_subcommands().map(Command::get_name) {
+            assert_eq!(help.matches(&format!("\n  {name} ")).count(), 1, "{name} belongs in help/groups.rs:\n{help}");
+        }
+    }
+
+    #[test]
     fn the_agent_alone_is_defined_as_among_all_commands() {
         for line in ["callboard agent --help", "callboard agent --nod a", "callboard agent --node a --node b"] {
             let [alone, among_all] = [definition_for(Some(OsStr::new("agent"))), definition()].map(|command| {

@@ -1,39 +1,53 @@
-//! The arguments of `init`, and how its directory is written: completely or not at all.
+//! The arguments of `init`, and their checks.
 
-use std::fs;
-use std::io::{self, Write as _};
-use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
-use callboard_cluster::private_files;
-use clap::Args;
+use clap::{ArgGroup, Args};
 
-use super::files::{Cluster, LINK_PORT, Server};
-use super::primary::Primary;
-use crate::error::{CommandResult, Failure, Kind};
+use super::directory::{self, Directory, LINK_PORT, MANAGEMENT_TOKEN, Node};
+use super::files::Cluster;
+use super::host::{Host, Service};
+use super::prometheus;
+use crate::error::{CommandResult, Failure};
 use crate::output::{cells, print_line, table};
 
-/// Create configuration, certificates, keys and units for a new cluster
+/// Create the files of a secure cluster, or add a host to it
 ///
 /// Writes one directory, with a part for each server, and prints the steps that start the cluster. TLS, gossip
 /// encryption and access control are on. Nothing is installed, started or overwritten.
+///
+/// When the cluster runs, -client and -prometheus add a part to that directory, and create its tokens at the servers.
 #[derive(Debug, Args)]
+#[command(group = ArgGroup::new("addition").args(["client", "service", "upstream", "prometheus"]).multiple(true)
+    .conflicts_with_all(["server", "datacenter", "primary"]))]
 pub(crate) struct Init {
     /// Name and IP address of a server; repeat for a cluster of three or five
-    #[arg(long, value_name = "NAME=ADDRESS", default_value = "s1=127.0.0.1", value_parser = server)]
-    server: Vec<Server>,
+    #[arg(long, value_name = "NAME=ADDRESS", default_value = "s1=127.0.0.1", value_parser = node)]
+    server: Vec<Node>,
     /// Name of the datacenter
     #[arg(long, value_name = "NAME", default_value = "dc1", value_parser = label)]
     datacenter: String,
     /// Add the datacenter to an existing one: the directory that init created for the primary
     #[arg(long, value_name = "DIR")]
     primary: Option<PathBuf>,
-    /// Lifetime of the server certificates, in days
+    /// Add a host with a client agent to the running cluster: its name and IP address
+    #[arg(long, value_name = "NAME=ADDRESS", value_parser = node)]
+    client: Vec<Node>,
+    /// Give that host a sidecar with mutual TLS, for the application on this local port
+    #[arg(long, value_name = "NAME=PORT", value_parser = service, requires = "client")]
+    service: Vec<Service>,
+    /// Local port at which that application calls another service; may be repeated
+    #[arg(long, value_name = "NAME=PORT", value_parser = service, requires = "service")]
+    upstream: Vec<Service>,
+    /// Add the configuration and the token with which Prometheus scrapes the running cluster
+    #[arg(long, conflicts_with_all = ["client", "service", "upstream", "days"])]
+    prometheus: bool,
+    /// Lifetime of the nodes' certificates, in days
     #[arg(long, default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=1825))]
     days: u32,
-    /// Directory to create
-    #[arg(default_value = "cluster", value_name = "DIR")]
-    folder: PathBuf,
+    /// Directory to create or to add to [default: cluster; for an addition, the current one if it is a cluster's]
+    #[arg(value_name = "DIR")]
+    folder: Option<PathBuf>,
 }
 
 /// Names become parts of DNS names, paths and scripts.
@@ -45,33 +59,63 @@ fn label(text: &str) -> Result<String, String> {
     }
 }
 
-fn server(text: &str) -> Result<Server, String> {
+fn node(text: &str) -> Result<Node, String> {
     let wrong = "accepted: a name and an IP address, such as s1=10.0.0.1";
     let (name, address) = text.split_once('=').ok_or(wrong)?;
-    let server = Server { name: label(name)?, address: address.parse().map_err(|_| wrong)? };
-    if server.address.is_unspecified() || server.address.is_multicast() {
-        return Err("the address must be one by which other nodes reach the server".to_owned());
+    let node = Node { name: label(name)?, address: address.parse().map_err(|_| wrong)? };
+    if node.address.is_unspecified() || node.address.is_multicast() {
+        return Err("the address must be one by which other nodes reach this one".to_owned());
     }
-    Ok(server)
+    Ok(node)
+}
+
+fn service(text: &str) -> Result<Service, String> {
+    let wrong = "accepted: a name and a port, such as web=8080";
+    let (name, port) = text.split_once('=').ok_or(wrong)?;
+    // A service identity may have underscores where a label has hyphens.
+    label(&name.replace('_', "-"))?;
+    Ok(Service { name: name.to_ascii_lowercase(), port: port.parse().ok().filter(|port| *port > 0).ok_or(wrong)? })
 }
 
 /// Runs `init`.
-pub(crate) fn run(init: Init) -> CommandResult {
-    let Init { server: servers, datacenter, primary, days, folder } = init;
-    check(&servers)?;
-    let primary = primary.as_deref().map(Primary::read).transpose()?;
-    if let Some(primary) = &primary {
-        check_against(primary, &datacenter, &servers)?;
+pub(crate) async fn run(init: Init) -> CommandResult {
+    let Init { server, datacenter, primary, client, service, upstream, prometheus, days, folder } = init;
+    let (client, service) = (
+        single(client, "-client", "run the command for each host")?,
+        single(service, "-service", "a sidecar stands for one service")?,
+    );
+    let adds = client.is_some() || prometheus;
+    let folder =
+        folder.unwrap_or_else(|| if adds && Path::new(MANAGEMENT_TOKEN).exists() { "." } else { "cluster" }.into());
+    if !adds {
+        let hint = "-primary names the directory that `callboard init` created for the primary datacenter";
+        let primary = primary.as_deref().map(Directory::read).transpose().map_err(|failure| failure.hint(hint))?;
+        return create(&Cluster { servers: server, datacenter, primary, days }, &folder);
     }
-    if fs::symlink_metadata(&folder).is_ok() {
-        let failure = Failure::new(Kind::Conflict, format!("{} exists", folder.display()));
-        return Err(failure.hint("name a new directory; the keys of a cluster are never overwritten"));
+    let hint = "name the directory that `callboard init` created for the cluster, or run the command in it";
+    let cluster = Directory::read(&folder).map_err(|failure| failure.hint(hint))?;
+    print_line(match client {
+        Some(node) => Host { node, service, upstreams: upstream, days }.add(&cluster).await?,
+        None => prometheus::add(&cluster).await?,
+    })?;
+    Ok(0)
+}
+
+/// The last of a repeated flag usually applies, which here would drop a host or a service.
+fn single<T>(mut values: Vec<T>, flag: &str, hint: &str) -> Result<Option<T>, Failure> {
+    if values.len() > 1 { Err(Failure::usage(format!("{flag} is repeated")).hint(hint)) } else { Ok(values.pop()) }
+}
+
+fn create(cluster: &Cluster, folder: &Path) -> CommandResult {
+    check(&cluster.servers)?;
+    if let Some(primary) = &cluster.primary {
+        check_against(primary, &cluster.datacenter, &cluster.servers)?;
     }
-    let cluster = Cluster { servers, datacenter, primary, days };
-    let written = write(&folder, &cluster.files()?);
-    written.map_err(|error| Failure::caused_by(Kind::Failed, format!("writing {}", folder.display()), &error))?;
-    print_line(summary(&folder, &cluster.servers))?;
-    if let Some(Primary { datacenter, .. }) = &cluster.primary {
+    let hint = "name a new directory; the keys of a cluster are never overwritten";
+    directory::check_absent(folder).map_err(|failure| failure.hint(hint))?;
+    directory::write(folder, &cluster.files()?)?;
+    print_line(summary(folder, &cluster.servers))?;
+    if let Some(Directory { datacenter, .. }) = &cluster.primary {
         print_line(format!(
             "These servers and those of {datacenter} must reach each other on port {LINK_PORT} (TCP)."
         ))?;
@@ -79,7 +123,7 @@ pub(crate) fn run(init: Init) -> CommandResult {
     Ok(0)
 }
 
-fn check(servers: &[Server]) -> Result<(), Failure> {
+fn check(servers: &[Node]) -> Result<(), Failure> {
     let count = servers.len();
     if count.is_multiple_of(2) {
         let failure = Failure::usage(format!("{count} servers survive no more failures than {}", count - 1));
@@ -94,7 +138,7 @@ fn check(servers: &[Server]) -> Result<(), Failure> {
     Ok(())
 }
 
-fn check_against(primary: &Primary, datacenter: &str, servers: &[Server]) -> Result<(), Failure> {
+fn check_against(primary: &Directory, datacenter: &str, servers: &[Node]) -> Result<(), Failure> {
     if primary.datacenter == datacenter {
         let failure = Failure::usage(format!("{datacenter} is the name of the primary"));
         return Err(failure.hint("name the new datacenter with -datacenter"));
@@ -107,25 +151,8 @@ fn check_against(primary: &Primary, datacenter: &str, servers: &[Server]) -> Res
     Ok(())
 }
 
-fn write(folder: &Path, files: &[(String, String)]) -> io::Result<()> {
-    let parent = folder.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    fs::create_dir_all(parent)?;
-    let mut draft = tempfile::Builder::new().permissions(fs::Permissions::from_mode(0o700)).tempdir_in(parent)?;
-    for (name, text) in files {
-        let path = draft.path().join(name);
-        path.parent().map_or(Ok(()), fs::create_dir_all)?;
-        let mut file = private_files::create(&path)?;
-        file.write_all(text.as_bytes())?;
-        file.sync_all()?;
-    }
-    private_files::rename(draft.path(), folder)?;
-    draft.disable_cleanup(true);
-    Ok(())
-}
-
-fn summary(folder: &Path, servers: &[Server]) -> String {
-    let part =
-        |server: &Server| cells([format!("  {}/", server.name), format!("for the server at {}", server.address)]);
+fn summary(folder: &Path, servers: &[Node]) -> String {
+    let part = |server: &Node| cells([format!("  {}/", server.name), format!("for the server at {}", server.address)]);
     let mut parts: Vec<_> = servers.iter().map(part).collect();
     parts.push(cells(["  management.token", "may do everything: keep it like a root password"]));
     parts.push(cells(["  consul-agent-ca-key.pem", "signs certificates: keep it off the servers"]));
@@ -140,6 +167,9 @@ Created {folder}, readable only by you:
 2. When all servers run, in {folder}:
      . ./env.sh
      sh finish.sh
-     callboard status"
+     callboard doctor
+3. Add hosts and monitoring, in {folder}:
+     callboard init -client NAME=ADDRESS -service NAME=PORT
+     callboard init -prometheus"
     )
 }

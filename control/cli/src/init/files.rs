@@ -1,34 +1,24 @@
 //! The files of a new cluster: the templates, filled with new secrets and certificates.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 
-use callboard_cluster::tls::issue::{AuthorityOptions, CertificateOptions, Role, authority, certificate};
+use callboard_cluster::tls::issue::{AuthorityOptions, CertificateOptions, Issued, Role, authority, certificate};
 use serde_json::json;
 use time::OffsetDateTime;
 use uuid::Uuid;
 
-use super::primary::{CA, CA_KEY, MANAGEMENT_TOKEN, Primary};
+use super::directory::{CA, CA_KEY, Directory, GOSSIP_PORT, HTTPS_PORT, LINK_PORT, MANAGEMENT_TOKEN, Node, urls};
 use crate::error::{Failure, Kind};
 use crate::keygen::gossip_key;
 
-const HTTPS_PORT: u16 = 8501;
-const GOSSIP_PORT: u16 = 8301;
-pub(super) const LINK_PORT: u16 = 8302;
 const AUTHORITY_DAYS: u32 = 1825;
-
-/// A server of the cluster.
-#[derive(Debug, Clone)]
-pub(super) struct Server {
-    pub(super) name: String,
-    pub(super) address: IpAddr,
-}
 
 /// The cluster that the user asked for.
 pub(super) struct Cluster {
-    pub(super) servers: Vec<Server>,
+    pub(super) servers: Vec<Node>,
     pub(super) datacenter: String,
     /// The datacenter that it is added to.
-    pub(super) primary: Option<Primary>,
+    pub(super) primary: Option<Directory>,
     /// The lifetime of the servers' certificates.
     pub(super) days: u32,
 }
@@ -43,14 +33,10 @@ struct RoleParts {
     prepare: String,
 }
 
-fn urls(addresses: impl Iterator<Item = IpAddr>) -> String {
-    addresses.map(|address| format!("https://{}", SocketAddr::new(address, HTTPS_PORT))).collect::<Vec<_>>().join(",")
-}
-
 impl Cluster {
     /// The paths and contents of all files.
     pub(super) fn files(&self) -> Result<Vec<(String, String)>, Failure> {
-        let failed = |error| Failure::caused_by(Kind::Failed, "signing a certificate", &error);
+        let failed = |error| Failure::caused_by(Kind::Failed, "creating the CA", &error);
         let now = OffsetDateTime::now_utc();
         let common_name = "Callboard Agent CA".to_owned();
         let (ca, management_token) = if let Some(primary) = &self.primary {
@@ -77,7 +63,7 @@ impl Cluster {
         ];
         let mut files = Vec::from(common.map(|(name, text)| (name.to_owned(), text)));
         for server in &self.servers {
-            let issued = certificate(&self.certificate_of(server), &ca, now).map_err(failed)?;
+            let issued = issue(server, Role::Server, &self.datacenter, self.days, &ca)?;
             let others = self.servers.iter().filter(|other| other.name != server.name);
             let others: Vec<_> = others.map(|other| SocketAddr::new(other.address, GOSSIP_PORT)).collect();
             let configuration = format!(
@@ -85,11 +71,11 @@ impl Cluster {
                 name = server.name,
                 address = server.address,
                 datacenter = self.datacenter,
-                count = self.servers.len(),
+                role = "server",
                 others = json!(others),
                 https_port = HTTPS_PORT,
                 gossip_key = gossip_key,
-                links = links,
+                server = format_args!(include_str!("templates/server.hcl"), count = self.servers.len(), links = links),
                 token = token,
                 dns_token = dns_token,
             );
@@ -107,7 +93,7 @@ impl Cluster {
     }
 
     fn role_parts(&self, management_token: &str) -> RoleParts {
-        let Some(Primary { datacenter, addresses, .. }) = &self.primary else {
+        let Some(Directory { datacenter, addresses, .. }) = &self.primary else {
             let token = format!("initial_management = \"{management_token}\"");
             return RoleParts { links: String::new(), token, prepare: String::new() };
         };
@@ -125,17 +111,20 @@ impl Cluster {
             ),
         }
     }
+}
 
-    fn certificate_of(&self, server: &Server) -> CertificateOptions {
-        CertificateOptions {
-            role: Role::Server,
-            datacenter: self.datacenter.clone(),
-            domain: "consul".to_owned(),
-            node: Some(server.name.clone()),
-            names: Vec::new(),
-            addresses: vec![server.address],
-            days: self.days,
-            revocation_list: None,
-        }
-    }
+/// Issues the certificate of a node.
+pub(super) fn issue(node: &Node, role: Role, datacenter: &str, days: u32, ca: &Issued) -> Result<Issued, Failure> {
+    let options = CertificateOptions {
+        role,
+        datacenter: datacenter.to_owned(),
+        domain: "consul".to_owned(),
+        node: Some(node.name.clone()),
+        names: Vec::new(),
+        addresses: vec![node.address],
+        days,
+        revocation_list: None,
+    };
+    let issued = certificate(&options, ca, OffsetDateTime::now_utc());
+    issued.map_err(|error| Failure::caused_by(Kind::Failed, "signing a certificate", &error))
 }

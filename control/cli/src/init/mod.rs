@@ -1,8 +1,11 @@
-//! `init`: everything that a new secure cluster needs, in one directory. `files` makes the contents, `command` writes
-//! them, and `primary` reads the directory of the datacenter that a new one is added to.
+//! `init`: everything that a secure installation needs, in one directory. `files` makes the contents for a new cluster.
+//! `host` and `prometheus` make those that `addition` adds once the cluster runs. `directory` reads and writes them.
 
+mod addition;
 mod command;
+mod directory;
 mod files;
-mod primary;
+mod host;
+mod prometheus;
 
 pub(crate) use command::{Init, run};

@@ -3,12 +3,10 @@ node_name        = "{name}"
 datacenter       = "{datacenter}"
 data_dir         = "/var/lib/callboard"
 bind_addr        = "{address}"
-server           = true
-bootstrap_expect = {count}
 retry_join       = {others}
 retry_interval   = "5s"
 encrypt          = "{gossip_key}"
-{links}
+{server}
 # Other hosts use HTTPS. HTTP and DNS are served on loopback only.
 addresses {{
   https = "{address}"
@@ -20,8 +18,8 @@ ports {{
 tls {{
   defaults {{
     ca_file   = "/etc/callboard/control/ca.pem"
-    cert_file = "/etc/callboard/control/server.pem"
-    key_file  = "/etc/callboard/control/server-key.pem"
+    cert_file = "/etc/callboard/control/{role}.pem"
+    key_file  = "/etc/callboard/control/{role}-key.pem"
   }}
   internal_rpc {{
     verify_incoming        = true

@@ -1,0 +1,64 @@
+//! Adds a part to the directory of a running cluster, with the tokens that its files contain: both or neither.
+
+use std::path::PathBuf;
+
+use serde_json::Value;
+use uuid::Uuid;
+
+use super::directory::{self, CA, Directory, urls};
+use crate::client::{Api, ClientFlags, Secret, Target};
+use crate::error::Failure;
+use crate::output::print_note;
+
+/// A part that is not yet created.
+pub(super) struct Addition {
+    /// The servers of the directory, whichever cluster the environment names.
+    pub(super) api: Api,
+    path: PathBuf,
+    tokens: Vec<Value>,
+}
+
+impl Addition {
+    /// Checks that the name is free, and that the cluster accepts the management token.
+    pub(super) async fn begin(cluster: &Directory, name: &str) -> Result<Addition, Failure> {
+        let path = cluster.path.join(name);
+        let path = path.strip_prefix(".").unwrap_or(&path).to_owned();
+        let hint = "files are never overwritten; to start again, delete the directory and its tokens";
+        directory::check_absent(&path).map_err(|failure| failure.hint(hint))?;
+        let token = Secret(cluster.management_token.clone());
+        let api = ClientFlags::api_at(urls(cluster.addresses.iter().copied()), cluster.path.join(CA), token)?;
+        let accepted = api.get("checking management.token", Target::new("/v1/acl/token/self")).await;
+        accepted.map_err(|failure| failure.hint("this creates tokens: start the servers and run finish.sh first"))?;
+        Ok(Addition { api, path, tokens: Vec::new() })
+    }
+
+    /// Plans a token and returns its secret. It is global, because other datacenters check it when their services are read.
+    pub(super) fn token(&mut self, description: String, mut links: Value) -> String {
+        let secret = Uuid::new_v4().to_string();
+        links["Description"] = description.into();
+        links["AccessorID"] = Uuid::new_v4().to_string().into();
+        links["SecretID"] = secret.as_str().into();
+        self.tokens.push(links);
+        secret
+    }
+
+    /// Creates the tokens and the directory, and returns its path.
+    pub(super) async fn create(self, files: &[(&str, String)]) -> Result<PathBuf, Failure> {
+        let mut sent = 0;
+        let created = async {
+            for token in &self.tokens {
+                // A request that fails may still have taken effect.
+                sent += 1;
+                self.api.put_json("creating a token", Target::new("/v1/acl/token"), token).await?;
+            }
+            directory::write(&self.path, files)
+        };
+        let Err(failure) = created.await else { return Ok(self.path) };
+        for accessor in self.tokens[..sent].iter().filter_map(|token| token["AccessorID"].as_str()) {
+            if let Err(error) = self.api.delete("deleting it", Target::of("/v1/acl/token/", accessor)).await {
+                print_note(format!("warning: the unused token {accessor} may be left: {}", error.line()));
+            }
+        }
+        Err(failure)
+    }
+}
