@@ -61,8 +61,8 @@ impl System {
         let unit = self.run(&format!("rm -f /run/{name}.notify; cat /lib/systemd/system/{name}.service"));
         let setting = |key: &str| unit.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix('='));
         let user = setting("User").or(setting("DynamicUser").and(Some(DYNAMIC_USER))).expect("the unit has a user");
-        if let Some(folder) = setting("StateDirectory") {
-            self.run(&format!("install -d -o {user} -g {user} -m 700 /var/lib/{folder}"));
+        if let Some(folders) = setting("StateDirectory") {
+            self.run(&format!("cd /var/lib; install -d -o {user} -g {user} -m 700 {folders}"));
         }
         if let Some(folder) = setting("CacheDirectory") {
             self.run(&format!("install -d -m 700 /var/cache/{folder}; chown {user} /var/cache/{folder}"));

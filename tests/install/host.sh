@@ -33,7 +33,7 @@ start_unit() {
       ExecStart) command=$value ;;
       User) user=$value ;;
       Environment) export "$value" ;;
-      StateDirectory) install -d -o "$user" -m 700 "/var/lib/$value" ;;
+      StateDirectory) (cd /var/lib && install -d -o "$user" -m 700 $value) ;;
       CacheDirectory) install -d -o "$user" -m 700 "/var/cache/$value" ;;
       LoadCredential) install -D -o "$user" -m 400 "${value#*:}" "/run/credentials/$1/${value%%:*}" ;;
     esac

@@ -128,6 +128,7 @@ fn a_host_joins_the_secondary_after_a_key_rotation(site: &mut Site) {
     site.check(OWN, "callboard intention create -allow web web; callboard init -prometheus", "");
     site.check("web2", "mkdir www; echo dc2 >www/name; python3 -m http.server -b 127.0.0.1 -d www 8080 &>log &", "");
     site.check("web2", "sh web2/install.sh; systemctl enable --now callboard callboard-sidecar", "");
+    site.check(OWN, "curl -s http://10.1.0.11:9102/ready", "ready");
     site.check("web2", "curl -s http://127.0.0.1:9101/name", "dc2");
     site.check("web2", "dig @127.0.0.1 -p 8600 +short users.service.dc1.consul", "10.0.0.12");
     let targets = "curl -s --cacert prometheus/callboard-ca.pem --oauth2-bearer $(cat prometheus/callboard.token) \

@@ -184,7 +184,7 @@ impl Package {
                 .replace("{unit}", &unit)
                 .replace("{user}", self.user)
                 .replace("{data}", [self.data, self.cache].join(" ").trim());
-            let text = text.replace("{config}", &format!("/{config}"));
+            let text = text.replace("{name}", name).replace("{config}", &format!("/{config}"));
             write(&root, &format!("DEBIAN/{script}"), text.as_bytes(), 0o755)?;
         }
         output(Command::new("sh").args(["-e", "-c", FINISH]).current_dir(&root))?;

@@ -36,6 +36,13 @@ pub(super) struct NodeFacts {
     pub(super) dns: Option<(DnsServer, Result<Reply, String>)>,
 }
 
+impl NodeFacts {
+    /// A setting of the node.
+    pub(super) fn setting(&self, name: &str) -> Option<&Value> {
+        self.own.value().map(|own| &own["DebugConfig"][name]).filter(|value| !value.is_null())
+    }
+}
+
 /// Reads the facts.
 ///
 /// # Errors

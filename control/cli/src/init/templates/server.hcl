@@ -1,3 +1,7 @@
 server           = true
 bootstrap_expect = {count}
 {links}
+# The leader saves snapshots here. Copy them to another host.
+snapshots {{
+  directory = "/var/lib/callboard-snapshots"
+}}
