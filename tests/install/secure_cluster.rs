@@ -10,7 +10,10 @@ use callboard_tests::process::succeed;
 use callboard_tests::{binaries, needs};
 
 use crate::hosts::{Host, LIMIT, Switch};
+use crate::pages::page::Page;
+use crate::pages::run::shows;
 
+const PAGE: &str = "control/docs/secure-cluster.md";
 /// The reader's own computer.
 const OWN: &str = "own";
 /// The other hosts: the directory that the reader copies to each, and its address.
@@ -49,7 +52,7 @@ impl Site {
         let (is_read, start) = (READS.iter().any(|read| commands.starts_with(read)), Instant::now());
         loop {
             match self.host(name).run(commands) {
-                Ok(printed) if expected.lines().all(|wanted| printed.lines().any(|line| fits(line, wanted))) => return,
+                Ok(printed) if shows(&printed, expected) => return,
                 _ if is_read && start.elapsed() < LIMIT => std::thread::sleep(Duration::from_millis(300)),
                 Ok(printed) | Err(printed) => {
                     panic!("on {name}:\n{commands}\nprinted:\n{printed}\nexpected:\n{expected}")
@@ -66,10 +69,10 @@ impl Site {
 
     /// A block for several hosts is written for the first of them.
     fn follow(&mut self, page: &str) {
-        for rest in page.split("```sh\n").skip(1) {
-            let (block, rest) = rest.split_once("```\n").expect("the block ends");
-            let expected =
-                rest.strip_prefix("\n```text\n").and_then(|rest| rest.split("```").next()).unwrap_or_default();
+        let blocks = Page::parse(PAGE, page).blocks;
+        for (at, block) in blocks.iter().enumerate().filter(|(_, block)| block.language == "sh") {
+            let output = blocks.get(at + 1).filter(|next| next.is_adjacent && next.language == "text");
+            let (block, expected) = (block.text.as_str(), output.map_or("", |output| &output.text));
             let (names, commands) =
                 block.strip_prefix("# On ").and_then(|it| it.split_once('\n')).unwrap_or((OWN, block));
             let names: Vec<_> =
@@ -81,19 +84,13 @@ impl Site {
     }
 }
 
-/// Compares lines without regard to spaces. `…` stands for any text.
-fn fits(line: &str, wanted: &str) -> bool {
-    let (line, wanted) = (format!("\n{}\n", line.replace(' ', "")), format!("\n{}\n", wanted.replace(' ', "")));
-    wanted.split('…').try_fold(line.as_str(), |rest, part| Some(rest.split_once(part)?.1)).is_some()
-}
-
 #[test]
 #[ignore = "needs Prometheus, and root for namespaces: cargo verify"]
 fn the_page_leads_from_init_to_a_whole_installation() {
     for program in ["bash", "curl", "dig", "prometheus", "promtool", "python3", "setpriv", "useradd"] {
         needs::program(program);
     }
-    let page = fs::read_to_string(binaries::workspace().join("control/docs/secure-cluster.md")).unwrap();
+    let page = fs::read_to_string(binaries::workspace().join(PAGE)).unwrap();
     let (primary, secondary) = page.split_once("## Add a datacenter").unwrap();
     let switch = Switch::make();
     let mut site = Site { hosts: [(OWN.to_owned(), switch.host(OWN, "10.0.0.100"))].into(), switch };
