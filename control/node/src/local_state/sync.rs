@@ -173,7 +173,7 @@ impl Sync {
         for (key, result) in results {
             match result {
                 Ok(_) => {
-                    info!(entry = key.to_string(), "deregistered an entry of this node that its agent does not know")
+                    info!(entry = key.to_string(), "deregistered an entry of this node that its agent does not know");
                 }
                 Err(error) if is_final(&error) => {
                     let error = &error as &dyn std::error::Error;
