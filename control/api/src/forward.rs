@@ -102,15 +102,12 @@ async fn over_link(call: &mut Call<'_>, datacenter: &str, head: http::request::B
 
 async fn send(api: &Api, datacenter: &str, request: Request<LinkBody>, streams: bool) -> Result<Response, Failure> {
     let exchange = async {
-        let (mut head, body) = api.links.send(datacenter, request).await?.into_parts();
-        without_connection_headers(&mut head.headers);
-        let body = match streams {
-            true => transfer::forwarded(body),
-            false => ResponseBody::Whole(
-                body.collect().await.map_err(|error| LinkError::Lost(error.to_string()))?.to_bytes(),
-            ),
+        let mut response = match streams {
+            true => api.links.send(datacenter, request).await?.map(transfer::forwarded),
+            false => api.links.fetch(datacenter, request).await?.map(ResponseBody::Whole),
         };
-        Ok(Response::from_parts(head, body))
+        without_connection_headers(response.headers_mut());
+        Ok(response)
     };
     match api.stop.run_until_cancelled(exchange).await.ok_or(callboard_cluster::Error::Stopping)? {
         Ok(response) => Ok(response),

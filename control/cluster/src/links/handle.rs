@@ -6,9 +6,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use callboard_proto::text::Text;
 use callboard_registry::PrimaryRow;
 use http::{Request, Response};
+use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 use hyper::body::Incoming;
 use parking_lot::Mutex;
 use rustls::pki_types::{CertificateDer, ServerName};
@@ -28,6 +30,8 @@ use crate::tls::Tls;
 
 /// The maximum number of requests that wait for a response on one link, blocked reads included.
 pub(super) const REQUESTS_MAX: usize = 4096;
+/// The largest response that is read as a whole, in bytes.
+const RESPONSE_MAX: usize = 256 * 1024 * 1024;
 /// How long a server may take to connect, and may be silent after a greeting.
 pub(super) const SILENCE_MAX: Duration = Duration::from_millis(2500);
 
@@ -70,6 +74,9 @@ pub enum LinkError {
     /// The request may have taken effect.
     #[error("rpc error making call: the link failed before the response: {0}")]
     Lost(String),
+    /// The request has taken effect, but its response was not read.
+    #[error("the response of that datacenter exceeds {RESPONSE_MAX} bytes")]
+    TooLarge,
 }
 
 /// Another datacenter, as this server sees it.
@@ -231,6 +238,16 @@ impl Links {
         };
         let _place = requests.try_acquire().map_err(|_| LinkError::Busy)?;
         sender.send(request).await.map_err(|error| LinkError::Lost(error.to_string()))
+    }
+
+    /// As [`Self::send`], and reads the whole response.
+    pub async fn fetch(&self, datacenter: &str, request: Request<LinkBody>) -> Result<Response<Bytes>, LinkError> {
+        let (head, body) = self.send(datacenter, request).await?.into_parts();
+        match Limited::new(body, RESPONSE_MAX).collect().await {
+            Ok(body) => Ok(Response::from_parts(head, body.to_bytes())),
+            Err(error) if error.is::<LengthLimitError>() => Err(LinkError::TooLarge),
+            Err(error) => Err(LinkError::Lost(error.to_string())),
+        }
     }
 
     /// Forgets a server of another datacenter, everywhere, until its datacenter names it again. A datacenter is removed with

@@ -17,6 +17,7 @@ use futures_util::future::join_all;
 use http::{Request, Response};
 use http_body_util::{BodyExt as _, Limited};
 use hyper::body::Incoming;
+use tracing::debug;
 
 use super::find::{HealthyInstance, InstanceCache, find_rows, node_row};
 use super::message::{Foreign, FoundIn, FoundRows, Question, RowsByType, appended};
@@ -186,11 +187,18 @@ impl Search<'_> {
     }
 
     async fn ask(&self, datacenter: &str) -> Option<RowsByType> {
-        let body = postcard::to_allocvec(&(&self.question, self.token.reveal(), self.translates_addresses)).ok()?;
+        let rows = self.fetch(datacenter).await;
+        rows.inspect_err(|error| debug!(datacenter, %error, "a DNS lookup in another datacenter failed")).ok()
+    }
+
+    async fn fetch(&self, datacenter: &str) -> Result<RowsByType, Box<dyn std::error::Error + Send + Sync>> {
+        let body = postcard::to_allocvec(&(&self.question, self.token.reveal(), self.translates_addresses))?;
         let response =
-            self.finder.copies.links().send(datacenter, Request::post(PATH).body(whole_body(body)).ok()?).await;
-        let body = response.ok().filter(|response| response.status().is_success())?.collect().await.ok()?;
-        RowsByType::decode(&body.to_bytes()).ok()
+            self.finder.copies.links().fetch(datacenter, Request::post(PATH).body(whole_body(body))?).await?;
+        if !response.status().is_success() {
+            return Err(format!("status {}", response.status()).into());
+        }
+        Ok(RowsByType::decode(response.body())?)
     }
 
     fn rows_of_copy(&self, copy: CopyView) -> RowsByType {

@@ -7,7 +7,6 @@ use callboard_proto::Index;
 use callboard_proto::api::query::Consistency;
 use callboard_registry::{Hidden, PrimaryRow, Replicate, Topic};
 use http::Request;
-use http_body_util::BodyExt as _;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
@@ -125,8 +124,8 @@ impl Replication {
 
     async fn ask(&self, ask: &Ask) -> Result<Answer, Box<dyn std::error::Error + Send + Sync>> {
         let request = Request::post(PATH).body(whole_body(postcard::to_allocvec(ask)?))?;
-        let body = self.links.send(&self.links.primary(), request).await?.collect().await?;
-        Ok(postcard::from_bytes(&body.to_bytes())?)
+        let response = self.links.fetch(&self.links.primary(), request).await?;
+        Ok(postcard::from_bytes(response.body())?)
     }
 
     /// Returns whether there was anything to write.
