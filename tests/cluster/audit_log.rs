@@ -1,6 +1,6 @@
 //! The audit log of a client agent, and of the server behind it.
 
-use callboard_tests::member::{LONG, Member, text, wait_for_leader};
+use callboard_tests::member::{LONG, Member, RECOVERY, text, wait_for_leader};
 use callboard_tests::node::MANAGEMENT;
 use callboard_tests::wait;
 use serde_json::{Value, json};
@@ -12,7 +12,8 @@ fn writes_and_refusals_are_logged_without_secrets_and_values() {
     let directory = tempfile::tempdir().unwrap();
     let file = |name: &str| directory.path().join(format!("audit/{name}.json"));
     let start = |name: &str, flags: &[&str]| {
-        let acl = json!({"enabled": true, "default_policy": "deny", "tokens": {"initial_management": MANAGEMENT}});
+        let tokens = json!({"initial_management": MANAGEMENT, "agent_recovery": RECOVERY});
+        let acl = json!({"enabled": true, "default_policy": "deny", "tokens": tokens});
         Member::configured(
             name,
             directory.path(),
@@ -42,6 +43,8 @@ fn writes_and_refusals_are_logged_without_secrets_and_values() {
         (known, "PUT", &format!("/v1/acl/destroy/{secret}"), "", "  [] 404 refused"),
         (known, "PUT", "/v1/agent/service/register", r#"{"Name": "db"}"#, "/v1/agent/service/register db [] 200 ok"),
     ];
+    // The harness has been refused while it waited for the start.
+    std::fs::write(file("agent"), "").unwrap();
     for (token, method, path, body, _) in requests {
         agent.http.request_as(token, method, path, body.as_bytes()).unwrap();
     }

@@ -119,23 +119,22 @@ struct Share {
 }
 
 impl Share {
-    fn place(&self, subject: &Subject, row: &HistoryRow) -> Place {
+    /// Accounts for a row that is removed, added, or both.
+    fn exchange(&mut self, subject: &Subject, old: Option<&HistoryRow>, new: Option<&HistoryRow>) {
         let name = subject.name().split_once('/').map_or("", |(directory, _)| directory);
         let directory = self.directories.get_key_value(name).map_or_else(|| name.into(), |(known, _)| known.clone());
-        let changed = row.versions.last().map_or(Index::ZERO, |last| last.index);
-        (directory, Reverse(row.versions.len()), changed, subject.clone())
-    }
-
-    fn add(&mut self, subject: &Subject, row: &HistoryRow) {
-        let place = self.place(subject, row);
-        self.resize(&place.0, row.size(subject), 0);
-        self.queue.insert(place);
-    }
-
-    fn remove(&mut self, subject: &Subject, row: &HistoryRow) {
-        let place = self.place(subject, row);
-        self.resize(&place.0, 0, row.size(subject));
-        self.queue.remove(&place);
+        let place = |row: &HistoryRow| -> Place {
+            let changed = row.versions.last().map_or(Index::ZERO, |last| last.index);
+            (directory.clone(), Reverse(row.versions.len()), changed, subject.clone())
+        };
+        if let Some(old) = old {
+            self.queue.remove(&place(old));
+        }
+        self.queue.extend(new.map(place));
+        let [added, removed] = [new, old].map(|row| row.map_or(0, |row| row.size(subject)));
+        if added != removed {
+            self.resize(&directory, added, removed);
+        }
     }
 
     fn resize(&mut self, directory: &Text, added: u64, removed: u64) {
@@ -164,7 +163,7 @@ pub(crate) struct HistoryTable {
     pub(crate) limits: HistoryLimits,
     rows: OrdMap<Subject, Arc<HistoryRow>>,
     /// By class.
-    shares: [Share; 5],
+    shares: Arc<[Share; 5]>,
 }
 
 impl HistoryTable {
@@ -188,11 +187,12 @@ impl HistoryTable {
             Some(row) => self.rows.insert(subject.clone(), row.clone()),
             None => self.rows.remove(subject),
         };
-        if let Some(replaced) = replaced {
-            self.shares[replaced.class(subject) as usize].remove(subject, &replaced);
-        }
-        if let Some(row) = row {
-            self.shares[row.class(subject) as usize].add(subject, &row);
+        let classed = [&replaced, &row].map(|row| row.as_deref().map(|row| (row.class(subject) as usize, row)));
+        for (class, share) in Arc::make_mut(&mut self.shares).iter_mut().enumerate() {
+            let [old, new] = classed.map(|row| row.filter(|(own, _)| *own == class).map(|(_, row)| row));
+            if old.is_some() || new.is_some() {
+                share.exchange(subject, old, new);
+            }
         }
     }
 
