@@ -129,6 +129,7 @@ fn every_node_streams_snapshots_and_an_interrupted_restore_leaves_nothing() {
         assert_eq!((stranger.get("/v1/snapshot").status, stranger.put("/v1/snapshot", &archive).status), (403, 403));
         let connection = begin_restore(member, leader, &archive);
         _ = member.http.delete("/v1/kv/data?recurse").ok();
+        _ = member.http.delete("/v1/history/kv/data?recurse").ok();
         assert!(member.http.get("/v1/snapshot").ok().body.len() < 100_000, "a snapshot contains no pieces");
         drop(connection);
         until_true("the pieces are discarded", LONG, || !has_pieces(leader));

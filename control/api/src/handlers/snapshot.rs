@@ -74,12 +74,13 @@ async fn restore(call: &mut Call<'_>) -> Result<Response, Failure> {
     Ok(reply::empty())
 }
 
-/// A registry can somewhat exceed its quota, and its snapshot must still be accepted.
+/// A registry can somewhat exceed its quota, which does not count the history, and its snapshot must still be accepted.
 fn check_size(cluster: &Cluster, size: u64) -> Result<(), Failure> {
-    let max = cluster.quota().max() * 2;
-    if size > max.saturating_add(cluster.registry().history_limits().bytes) {
+    let quota = cluster.quota().max();
+    let max = quota + quota.max(cluster.registry().history_limits().bytes);
+    if size > max {
         let text = format!(
-            "the snapshot has {size} bytes; at most {max} are accepted, twice limits.registry_max_size, plus history.max_size"
+            "the snapshot has {size} bytes; at most {max} are accepted: twice limits.registry_max_size, or that limit plus history.max_size"
         );
         return Err(Failure::TooLarge(text));
     }
