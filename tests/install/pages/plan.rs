@@ -14,6 +14,9 @@ const TUTORIALS: &[(&str, &str)] = &[
     ("sidecar/docs/first-steps.md", "tests/install/first_steps.rs"),
 ];
 
+/// Commands that act outside the directory and the network of a test.
+const HOST_COMMANDS: [&str; 5] = ["apt", "cargo", "docker", "sudo", "systemctl"];
+
 /// The commands for one block. `run.sh` has the functions that they call.
 #[derive(Debug)]
 pub(super) struct Step {
@@ -50,7 +53,7 @@ fn script(page: &Page, block: &Block) -> Result<Option<String>, String> {
     match block.language.as_str() {
         "sh" => match TUTORIALS.iter().find(|(path, _)| *path == page.path) {
             Some((_, test)) => is_read_by(page, test).map(|()| None),
-            None if has_line(&["sudo ", "cargo ", "docker ", "systemctl ", "$ "]) => {
+            None if has_line(&["$ "]) || text.split_whitespace().any(|word| HOST_COMMANDS.contains(&word)) => {
                 Err("a test cannot paste this block; mark it".to_owned())
             }
             None if text.starts_with("callboard agent ") => Ok(Some(format!("start_node {text}"))),
