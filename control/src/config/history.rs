@@ -22,21 +22,21 @@ pub(super) fn limits(keys: &HistoryKeys) -> Result<HistoryLimits, ConfigError> {
     })
 }
 
-pub(super) fn audit_log(keys: &AuditLogKeys) -> Result<Option<LogFile>, ConfigError> {
+pub(super) fn audit_log(keys: &AuditLogKeys, warnings: &mut Vec<String>) -> Option<LogFile> {
     if keys.path.is_none() && *keys != AuditLogKeys::default() {
-        return Err(invalid("audit_log.path", "is required by the other settings of audit_log"));
+        warnings.push("audit_log has no effect without audit_log.path".to_owned());
     }
-    Ok(keys.path.clone().filter(|path| !path.as_os_str().is_empty()).map(|path| LogFile {
+    keys.path.clone().filter(|path| !path.as_os_str().is_empty()).map(|path| LogFile {
         path,
         bytes_max: Some(keys.rotate_bytes.unwrap_or(100 << 20)).filter(|bytes| *bytes > 0),
         age_max: Duration::MAX,
         kept: Some(keys.rotate_max_files.unwrap_or(10)).filter(|files| *files > 0),
-    }))
+    })
 }
 
-pub(super) fn schedule(keys: &SnapshotKeys) -> Result<Option<Schedule>, ConfigError> {
+pub(super) fn schedule(keys: &SnapshotKeys, warnings: &mut Vec<String>) -> Result<Option<Schedule>, ConfigError> {
     if keys.directory.is_none() && *keys != SnapshotKeys::default() {
-        return Err(invalid("snapshots.directory", "is required by the other settings of snapshots"));
+        warnings.push("snapshots has no effect without snapshots.directory".to_owned());
     }
     let interval = time("snapshots.interval", keys.interval, Duration::from_secs(3600))?;
     let directory = keys.directory.clone().filter(|path| !path.as_os_str().is_empty());

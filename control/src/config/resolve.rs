@@ -120,8 +120,8 @@ pub(super) fn resolve(flags: &AgentFlags, sources: Sources, host: &Host) -> Resu
             }
         },
         history: super::history::limits(&file.history)?,
-        audit_log: super::history::audit_log(&file.audit_log)?,
-        snapshots: super::history::schedule(&file.snapshots)?,
+        audit_log: super::history::audit_log(&file.audit_log, &mut warnings),
+        snapshots: super::history::schedule(&file.snapshots, &mut warnings)?,
         queries: QuerySettings::resolve(&file)?,
         scripts,
         scripts_local,
