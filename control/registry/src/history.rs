@@ -126,6 +126,7 @@ impl Registry {
             let content = after.map(|live| live.content);
             row.push(Version { index: self.index, author: Some(author.clone()), content, deleted });
             row.keep_newest(self.history.limits.versions);
+            row.keep_share_of(&subject, self.history.limits.bytes);
             self.history.put(&subject, row);
             // Further keys of a huge tree would only evict these.
             added += ROW_OVERHEAD;

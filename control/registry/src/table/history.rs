@@ -90,6 +90,13 @@ impl HistoryRow {
         self.versions.drain(..self.versions.len().saturating_sub(count));
     }
 
+    /// Keeps one large key from taking much of every checkpoint. Its last change can still be undone.
+    pub(crate) fn keep_share_of(&mut self, subject: &Subject, bytes: u64) {
+        while self.versions.len() > 2 && self.size(subject) > bytes / 16 {
+            self.versions.remove(0);
+        }
+    }
+
     fn size(&self, subject: &Subject) -> u64 {
         ROW_OVERHEAD + subject.name().len() as u64 + self.versions.iter().map(|version| version.size()).sum::<u64>()
     }

@@ -65,11 +65,10 @@ fn a_million_writes_and_a_day_of_lock_renewals_leave_other_versions() {
 
 #[test]
 fn loads_that_fill_the_history_evict_their_own_versions() {
-    let loads: [fn(&mut Registry, u64); 6] = [
+    let loads: [fn(&mut Registry, u64); 5] = [
         |registry, n| put(registry, DAY, &format!("app/new/{n}"), "v"),
         |registry, n| put(registry, DAY, &format!("app/hot/{}", n % 40), &n.to_string()),
         |registry, n| put(registry, DAY, &format!("beats/{}", n % 500), &n.to_string()),
-        |registry, n| put(registry, DAY, "app/large", &format!("{n:8000}")),
         |registry, n| {
             put(registry, DAY, &format!("app/jobs/{n}/state"), "v");
             delete(registry, DAY + 1, "app/jobs/");
@@ -84,6 +83,14 @@ fn loads_that_fill_the_history_evict_their_own_versions() {
         let registry = beside_quiet_keys(limits, |registry| (0..3000).for_each(|n| load(registry, n)));
         assert!(registry.history_bytes() > 90_000, "the load fills the history");
     }
+}
+
+#[test]
+fn a_large_key_keeps_fewer_versions() {
+    let registry = beside_quiet_keys(HistoryLimits::default(), |registry| {
+        (10..40).for_each(|n: u8| put(registry, DAY, "app/large", &n.to_string().repeat(250_000)));
+    });
+    assert_eq!(registry.versions(&Subject::Key("app/large".into())).len(), 4);
 }
 
 #[test]
