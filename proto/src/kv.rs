@@ -11,6 +11,10 @@ use crate::text::Text;
 pub const VALUE_MAX: usize = 512 * 1024;
 /// The maximum length of a key, in bytes.
 pub const KEY_MAX: usize = 4 * 1024;
+/// The flags that mark a key as a lock, as Consul's Go client writes them.
+pub const LOCK_FLAGS: u64 = 3_304_740_253_564_472_344;
+/// The flags that mark the keys of a semaphore, as Consul's Go client writes them.
+pub const SEMAPHORE_FLAGS: u64 = 16_210_313_421_097_356_768;
 
 /// A stored key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

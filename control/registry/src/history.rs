@@ -8,15 +8,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use callboard_proto::Index;
+use callboard_proto::kv::{LOCK_FLAGS, SEMAPHORE_FLAGS};
 use callboard_proto::text::Text;
 
 use crate::command::{Author, Command, HistoryLimits, KvVerb, MeshWrite, Note, Subject, TxnOp};
 use crate::state::Registry;
 use crate::table::{ConfigRow, Content, HistoryRow, HistoryTable, ROW_OVERHEAD, Version};
 use crate::topic::{ChangedTopics, Topic};
-
-/// The flags by which Consul's clients mark the keys of a lock and of a semaphore.
-const LOCK_FLAGS: [u64; 2] = [3_304_740_253_564_472_344, 16_210_313_421_097_356_768];
 
 /// The present row of a subject.
 pub(crate) struct Live {
@@ -194,7 +192,7 @@ impl Registry {
             return Some(Live {
                 content: Content { value: entry.value.clone(), flags: entry.flags },
                 modified: entry.modified,
-                is_lock: !entry.session.is_empty() || LOCK_FLAGS.contains(&entry.flags),
+                is_lock: !entry.session.is_empty() || matches!(entry.flags, LOCK_FLAGS | SEMAPHORE_FLAGS),
                 was_ever_locked: entry.lock_index > 0,
             });
         }

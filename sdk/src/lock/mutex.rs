@@ -22,7 +22,7 @@ use crate::registry::{KvPut, KvRemove, RegistryHandle, kv_path};
 use crate::watch::{BlockingQuery, BlockingQuerySettings, QueryLoop, Update, leader_only};
 
 /// The flags that mark a key as a lock, as Consul's Go client writes them.
-pub const LOCK_FLAGS: u64 = 3_304_740_253_564_472_344;
+pub const LOCK_FLAGS: u64 = callboard_proto::kv::LOCK_FLAGS;
 
 /// A key that one process at a time can hold. Clones compete with one another.
 ///

@@ -11,7 +11,7 @@ use callboard_proto::api::kv::KvShown;
 use serde::{Deserialize, Serialize};
 
 /// The flags that mark the keys of a semaphore, as Consul's Go client writes them.
-pub const SEMAPHORE_FLAGS: u64 = 16_210_313_421_097_356_768;
+pub const SEMAPHORE_FLAGS: u64 = callboard_proto::kv::SEMAPHORE_FLAGS;
 /// The name of the document below the prefix.
 const DOCUMENT: &str = ".lock";
 
