@@ -141,8 +141,28 @@ fn a_leader_without_a_quorum_says_so_and_refuses_writes() {
     let begun = Instant::now();
     let refused = servers[0].http.put("/v1/kv/key", b"x");
     assert_eq!((refused.status, refused.text().as_str()), (500, "No cluster leader"));
-    // A read that may be old, but not this old.
-    assert_eq!(stale(&servers[0], "/v1/catalog/nodes?stale&max_stale=1ms").status, 500);
+    // Reads that may be old, but not this old. Each waits for a leader, so they run together.
+    let http = servers[0].http;
+    std::thread::scope(|scope| {
+        for (method, path, body) in [
+            ("GET", "catalog/nodes?", ""),
+            ("GET", "connect/intentions/check?source=a&destination=b&", ""),
+            ("GET", "decisions?", ""),
+            ("GET", "history/kv/key?", ""),
+            ("GET", "operator/autopilot/configuration?", ""),
+            ("GET", "query/q/execute?", ""),
+            ("GET", "query/q/explain?", ""),
+            ("GET", "snapshot?", ""),
+            ("PUT", "txn?", r#"[{"KV": {"Verb": "get-tree"}}]"#),
+        ] {
+            scope.spawn(move || {
+                let read =
+                    |age: &str| http.request(method, &format!("/v1/{path}stale&max_stale={age}"), body.as_bytes());
+                assert!(matches!(read("1h").unwrap().status, 200 | 404), "{path}");
+                assert_eq!(read("1ms").unwrap().text(), "No cluster leader", "{path}");
+            });
+        }
+    });
     assert!(begun.elapsed() < Duration::from_secs(60), "{:?}", begun.elapsed());
     assert!(servers[0].process.stderr().contains("lost contact with a quorum"), "{}", servers[0].process.stderr());
     for server in &servers[1..] {

@@ -121,7 +121,7 @@ impl Decision {
 
 async fn list(call: &Call<'_>) -> Result<Response, Failure> {
     let options = call.read_options()?;
-    let view = call.api.cluster.query(options.consistency).await?;
+    let view = call.api.cluster.query_within(options.consistency, options.max_stale).await?;
     let access = call.access_in(&view.registry)?;
     let rows = view.registry.decisions().filter(|row| {
         access.allows(Resource::Node, row.node.as_str(), Level::Read)

@@ -3,6 +3,7 @@
 //! A rollback is an ordinary conditional write of an old value, with the permissions and checks of one.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use callboard_cluster::View;
 use callboard_cluster::acl::Access;
@@ -81,7 +82,7 @@ async fn read(call: &Call<'_>) -> Result<Response, Failure> {
     let (options, access) = (call.read_options()?, call.access()?);
     let lists_deleted = call.params.has("deleted");
     let subject = if lists_deleted { listed_prefix(call, &access)? } else { permitted(call, Level::Read)? };
-    let view = view(call, options.consistency).await?;
+    let view = view(call, options.consistency, options.max_stale).await?;
     let mut response = if lists_deleted {
         let found = deletions(&view.registry, &subject).filter(|deletion| may_read(&access, deletion.subject));
         let shown: Vec<_> = found.map(|deletion| VersionShown::of(deletion.subject, &deletion.version, true)).collect();
@@ -112,7 +113,7 @@ async fn roll_back(call: &Call<'_>) -> Result<Response, Failure> {
         return restore_tree(call).await;
     }
     let (subject, cas) = (permitted(call, Level::Write)?, number(call, "cas")?);
-    let registry = view(call, Consistency::Leader).await?.registry;
+    let registry = view(call, Consistency::Leader, None).await?.registry;
     let (versions, key) = (registry.versions(&subject), subject.name().clone());
     let version = find(&subject, &versions, number(call, "version")?)?;
     let present = match subject.entry() {
@@ -142,7 +143,7 @@ async fn roll_back(call: &Call<'_>) -> Result<Response, Failure> {
 /// Restores the keys that one write deleted, unless they were written since.
 async fn restore_tree(call: &Call<'_>) -> Result<Response, Failure> {
     let (prefix, wanted) = (writable_prefix(call)?, number(call, "version")?);
-    let registry = view(call, Consistency::Leader).await?.registry;
+    let registry = view(call, Consistency::Leader, None).await?.registry;
     let mut found: Vec<Deletion<'_>> = deletions(&registry, &prefix).collect();
     let wanted = wanted.or(found.iter().map(|deletion| deletion.version.index).max());
     found.retain(|deletion| Some(deletion.version.index) == wanted);
@@ -194,8 +195,8 @@ async fn purge(call: &Call<'_>) -> Result<Response, Failure> {
     Ok(json(&true, call.pretty()))
 }
 
-async fn view(call: &Call<'_>, consistency: Consistency) -> Result<View, Failure> {
-    let view = call.api.cluster.query(consistency).await?;
+async fn view(call: &Call<'_>, consistency: Consistency, max_stale: Option<Duration>) -> Result<View, Failure> {
+    let view = call.api.cluster.query_within(consistency, max_stale).await?;
     match view.registry.history_limits().is_enabled() {
         true => Ok(view),
         false => Err(Failure::BadRequest("the history is off: the leader has history.enabled = false".to_owned())),

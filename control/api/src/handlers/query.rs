@@ -215,7 +215,7 @@ async fn execute(call: &Call<'_>, options: &ReadOptions, query: &str) -> Result<
         None => 0,
         Some(text) => text.parse().map_err(|_| Failure::BadRequest(format!("Invalid limit {text:?}: not a number")))?,
     };
-    let view = call.api.cluster.query(options.consistency).await?;
+    let view = call.api.cluster.query_within(options.consistency, options.max_stale).await?;
     let query = resolve(&view, query)?.query;
     let mut wanted = query.service.clone();
     wanted.connect |= call.params.has("connect");
@@ -274,7 +274,7 @@ async fn execute(call: &Call<'_>, options: &ReadOptions, query: &str) -> Result<
 }
 
 async fn explain(call: &Call<'_>, options: &ReadOptions, query: &str) -> Result<Response, Failure> {
-    let view = call.api.cluster.query(options.consistency).await?;
+    let view = call.api.cluster.query_within(options.consistency, options.max_stale).await?;
     let found = resolve(&view, query)?;
     let access = call.access_in(&view.registry)?;
     let by_id = uuid_form(query).is_some();

@@ -45,7 +45,7 @@ impl From<SnapshotError> for Failure {
 async fn save(call: &Call<'_>) -> Result<Response, Failure> {
     let options = call.read_options()?;
     call.permit(Resource::Acl, "", Level::Write)?;
-    let view = call.api.cluster.query(options.consistency).await?;
+    let view = call.api.cluster.query_within(options.consistency, options.max_stale).await?;
     let (registry, index) = (view.registry.clone(), view.registry.index());
     let write = if call.is_go_client { snapshot::write_for_consul } else { snapshot::write };
     let mut response = Response::new(transfer::written_by(move |to| {

@@ -57,7 +57,8 @@ async fn txn(call: &mut Call<'_>) -> Result<Response, Failure> {
         return Err(Failure::TooLarge(text));
     }
     let writes = requests.iter().any(TxnOpRequest::is_write);
-    let view = if writes { None } else { Some(call.api.cluster.query(options.consistency).await?) };
+    let view =
+        if writes { None } else { Some(call.api.cluster.query_within(options.consistency, options.max_stale).await?) };
     let (mut ops, mut positions, mut faults) = (Vec::new(), Vec::new(), Vec::new());
     for (place, request) in requests.into_iter().enumerate() {
         match operation(call, request) {

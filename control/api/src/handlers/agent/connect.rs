@@ -89,7 +89,7 @@ async fn authorize(call: &mut Call<'_>) -> Result<Response, Failure> {
         Failure::BadRequest(format!("ClientCertURI not a valid Connect identifier; expected {expected}"))
     })?;
     call.permit(Resource::Service, &asked.target, Level::Write)?;
-    let view = call.api.cluster.query(options.consistency).await?;
+    let view = call.api.cluster.query_within(options.consistency, options.max_stale).await?;
     let default = call.api.authority.default_action();
     let (authorized, reason) = view.registry.authorize(&caller.service, &asked.target, default);
     let answer = AuthorizeAnswer { authorized, reason: reason.into() };

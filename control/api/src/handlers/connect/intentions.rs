@@ -157,7 +157,7 @@ async fn check(call: &mut Call<'_>) -> Result<Response, Failure> {
     let (source, destination) = ends(call)?;
     // The response contains only the decision, not the intention.
     call.permit(Resource::Service, &destination, Level::Read)?;
-    let view = call.api.cluster.query(options.consistency).await?;
+    let view = call.api.cluster.query_within(options.consistency, options.max_stale).await?;
     let default = call.api.authority.default_action();
     let (allowed, _) = view.registry.authorize(&source, &destination, default);
     Ok(json(&IntentionCheck { allowed }, call.pretty()))

@@ -4,6 +4,7 @@ use callboard_cluster::identity::VERSION;
 use callboard_proto::Index;
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::operator::{AutopilotConfig, AutopilotHealth, AutopilotState, ServerHealth, ServerState};
+use callboard_proto::api::query::Consistency;
 use callboard_proto::duration::GoDuration;
 use callboard_proto::text::Text;
 use callboard_registry::{AutopilotCommand, AutopilotRow, AutopilotSettings, Command, CommercialSettings, Outcome};
@@ -80,7 +81,9 @@ fn settings(config: AutopilotConfig) -> Result<AutopilotSettings, Failure> {
 async fn configuration(call: &Call<'_>) -> Result<Response, Failure> {
     let options = call.read_options()?;
     call.permit(Resource::Operator, "", Level::Read)?;
-    Ok(json(&show(&call.api.cluster.autopilot(options.consistency).await?), call.pretty()))
+    // After this, the local state is as recent as the caller asks.
+    call.api.cluster.query_within(options.consistency, options.max_stale).await?;
+    Ok(json(&show(&call.api.cluster.autopilot(Consistency::Stale).await?), call.pretty()))
 }
 
 async fn configure(call: &mut Call<'_>) -> Result<Response, Failure> {
