@@ -13,10 +13,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use callboard_tests::description;
-use callboard_tests::http::Http;
+use callboard_tests::http::{Connection, Http};
 use callboard_tests::node::{MANAGEMENT, Node};
 
 use serde_json::Value;
@@ -174,8 +174,8 @@ impl World {
     }
 }
 
-/// How long a query waits.
-const WAIT: Duration = Duration::from_secs(25);
+/// How long a query waits: longer than a test, so that every response stands for a change.
+const WAIT: Duration = Duration::from_secs(600);
 
 /// Sends blocking queries like a client, and passes on every change.
 fn follow(http: &Http, path: &str, from: u64, stop: &AtomicBool, updates: &Sender<Update>) {
@@ -183,8 +183,9 @@ fn follow(http: &Http, path: &str, from: u64, stop: &AtomicBool, updates: &Sende
     while !stop.load(Ordering::Relaxed) {
         let separator = if path.contains('?') { '&' } else { '?' };
         let query = format!("{path}{separator}index={index}&wait={}s", WAIT.as_secs());
-        let begun = Instant::now();
-        let reply = match http.request_as(Some(MANAGEMENT), "GET", &query, b"") {
+        let token = [("X-Consul-Token", MANAGEMENT)];
+        let send = |connection: Connection| connection.timeout(WAIT)?.request_with(&token, "GET", &query, b"");
+        let reply = match Connection::open(http.address).and_then(send) {
             Ok(reply) => reply,
             // The test has ended and stopped the node.
             Err(_) if stop.load(Ordering::Relaxed) => return,
@@ -194,21 +195,23 @@ fn follow(http: &Http, path: &str, from: u64, stop: &AtomicBool, updates: &Sende
         let (before, now) = (index, reply.index());
         assert!(now >= before, "{path}: the index fell from {before} to {now}");
         index = now;
-        // After the wait time, a response has no change. Its index may have risen if the object still does not exist.
-        let is_absent = reply.status == 404 || reply.text().trim() == "[]";
-        let is_over = is_absent && begun.elapsed() >= WAIT;
-        if now > before && !is_over && updates.send((now, reply.text())).is_err() {
+        if now > before && updates.send((now, reply.text())).is_err() {
             return;
         }
     }
 }
 
-/// Stops the followers when dropped. After a failed assertion the scope would otherwise wait for them forever.
-struct StopOnDrop<'a>(&'a AtomicBool);
+/// Stops the followers and the node when dropped. After a failed assertion the scope would otherwise wait for them.
+struct StopOnDrop<'a> {
+    stop: &'a AtomicBool,
+    node: &'a mut Node,
+}
 
 impl Drop for StopOnDrop<'_> {
     fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
+        self.stop.store(true, Ordering::Relaxed);
+        // Stopping the node ends the remaining queries.
+        self.node.process.kill();
     }
 }
 
@@ -256,7 +259,7 @@ fn one_writer(world: &mut World, writes: &[Write], history: &str) -> Vec<Effect>
     let http = node.http;
     let stop = AtomicBool::new(false);
     thread::scope(|scope| {
-        let _stop = StopOnDrop(&stop);
+        let running = StopOnDrop { stop: &stop, node };
         let followers: Vec<(&str, Source, Receiver<Update>)> = endpoints
             .iter()
             .map(|(path, source)| {
@@ -272,7 +275,7 @@ fn one_writer(world: &mut World, writes: &[Write], history: &str) -> Vec<Effect>
         let mut effects = Vec::new();
         for (step, next) in writes.iter().enumerate() {
             // All queries wait before the next write, so this write alone decides which ones end.
-            node.until_waiters(waiting);
+            running.node.until_waiters(waiting);
             let before = model.clone();
             write(&http, *next);
             model.apply(*next);
@@ -308,9 +311,6 @@ fn one_writer(world: &mut World, writes: &[Write], history: &str) -> Vec<Effect>
             }
             effects.push(effect);
         }
-        stop.store(true, Ordering::Relaxed);
-        // Stopping the node ends the remaining queries.
-        node.process.kill();
         effects
     })
 }
@@ -333,7 +333,7 @@ fn many_writers(world: &mut World) {
     let stop = AtomicBool::new(false);
     let seed = callboard_tests::seed::seed();
     let histories: Vec<(&str, Vec<Update>)> = thread::scope(|scope| {
-        let _stop = StopOnDrop(&stop);
+        let _running = StopOnDrop { stop: &stop, node };
         // Two clients on each endpoint: both must see the same body for the same index.
         let followers: Vec<(&str, Receiver<Update>)> = endpoints
             .iter()
@@ -369,9 +369,6 @@ fn many_writers(world: &mut World) {
             }
             all.push((path, history));
         }
-        stop.store(true, Ordering::Relaxed);
-        // Stopping the node ends the remaining queries.
-        node.process.kill();
         all
     });
     let mut contents: BTreeMap<(&str, u64), &String> = BTreeMap::new();
