@@ -1,7 +1,12 @@
 //! The audit log of a client agent, and of the server behind it.
 
+use std::fs::File;
+use std::io::{BufRead as _, BufReader};
+use std::process::Command;
+
 use callboard_tests::member::{LONG, Member, RECOVERY, text, wait_for_leader};
-use callboard_tests::node::MANAGEMENT;
+use callboard_tests::node::{MANAGEMENT, Node};
+use callboard_tests::process::succeed;
 use callboard_tests::wait;
 use serde_json::{Value, json};
 
@@ -30,6 +35,9 @@ fn writes_and_refusals_are_logged_without_secrets_and_values() {
     let token = ask(&server, "PUT", "/v1/acl/token", br#"{"Policies": [{"Name": "global-management"}]}"#).ok().json();
     let secret = text(&token["SecretID"]);
     let entry = r#"{"Kind": "service-defaults", "Name": "web", "Meta": {"a": "hunter2"}}"#;
+    let txn = r#"[{"KV": {"Verb": "set", "Key": "t", "Value": "hunter2A"}}, {"KV": {"Verb": "get", "Key": "t"}},
+        {"kv": {"verb": "delete-tree", "key": "old/"}}, {"Node": {"Verb": "set", "Node": {"Node": "m", "Address": "m"}}},
+        {"Service": {"Verb": "set", "Node": "m", "Service": {"ID": "db-1", "Service": "db"}}}]"#;
     let (known, anonymous) = (Some(&*secret), None);
     let requests = [
         (anonymous, "PUT", &*format!("/v1/kv/a%22b?token={secret}"), "hunter2", "/v1/kv/ a\"b [] 200 ok"),
@@ -42,12 +50,16 @@ fn writes_and_refusals_are_logged_without_secrets_and_values() {
         (anonymous, "GET", &format!("/v1/acl/token/{secret}"), "", "/v1/acl/token/ <hidden> [] 403 refused"),
         (known, "PUT", &format!("/v1/acl/destroy/{secret}"), "", "  [] 404 refused"),
         (known, "PUT", "/v1/agent/service/register", r#"{"Name": "db"}"#, "/v1/agent/service/register db [] 200 ok"),
+        (known, "PUT", "/v1/txn", txn, "/v1/txn  [] 200 ok"),
     ];
     // The harness has been refused while it waited for the start.
     std::fs::write(file("agent"), "").unwrap();
     for (token, method, path, body, _) in requests {
         agent.http.request_as(token, method, path, body.as_bytes()).unwrap();
     }
+    wait::until_true("the last line", LONG, || {
+        ["agent", "server"].iter().all(|name| std::fs::read_to_string(file(name)).unwrap().contains("/v1/txn"))
+    });
     let [at_agent, at_server] = ["agent", "server"].map(|name| {
         let log = std::fs::read_to_string(file(name)).unwrap();
         assert!([&secret, MANAGEMENT, "hunter2"].iter().all(|hidden| !log.contains(hidden)), "{log}");
@@ -62,6 +74,30 @@ fn writes_and_refusals_are_logged_without_secrets_and_values() {
     assert_eq!(at_agent.iter().map(summary).collect::<Vec<_>>(), expected);
     assert_eq!((&at_agent[0]["accessor"], &at_agent[0]["caller"]), (&token["AccessorID"], &json!("127.0.0.1")));
     assert_eq!(at_agent[3]["accessor"], Value::Null);
+    let operations = json!(["kv set t", "kv delete-tree old/", "node set m", "service set m/db-1"]);
+    assert_eq!(at_agent.last().unwrap()["operations"], operations);
     let relayed = at_server.iter().find(|line| summary(line) == expected[0]).unwrap();
     assert_eq!((&relayed["accessor"], &relayed["via"]), (&token["AccessorID"], &json!("agent")));
+}
+
+/// A pipe that nobody reads blocks its writer, like a hanging disk.
+#[test]
+fn requests_are_served_while_the_file_blocks_and_every_lost_line_is_counted() {
+    const WRITES: u64 = 1500;
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("audit.json");
+    succeed(Command::new("mkfifo").arg(&path));
+    // Opening it only for reading would wait for the node.
+    let pipe = File::options().read(true).write(true).open(&path).unwrap();
+    let node = Node::dev_with(&["-hcl", &format!("audit_log {{ path = {} }}", json!(path))]);
+    let key = "k".repeat(4000);
+    for _ in 0..WRITES {
+        let _ = node.http.put(&format!("/v1/kv/{key}"), "").ok();
+    }
+    let mut lines = BufReader::new(pipe).lines().map(|line| serde_json::from_str::<Value>(&line.unwrap()).unwrap());
+    // Reading more than the pipe holds makes space in the queue.
+    let mut written = lines.by_ref().take(300).filter(|line| line["target"] == key).count() as u64;
+    let _ = node.http.put("/v1/kv/last", "").ok();
+    let last = lines.inspect(|line| written += u64::from(line["target"] == key)).find(|line| line["target"] == "last");
+    assert_eq!(last.unwrap()["lost"], WRITES - written);
 }

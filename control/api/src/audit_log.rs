@@ -1,25 +1,44 @@
 //! The audit log: one JSON line for each write and each refused request.
 //!
 //! A line is made of names only. Values, the values of parameters and the texts of errors may contain secrets.
+//! A thread of its own writes the lines: a full or hanging disk must not keep instances from registering.
 
-use std::io::Write;
+use std::io::{self, Write};
 use std::net::IpAddr;
+use std::num::NonZeroU64;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, mpsc};
+use std::time::Duration;
 
 use callboard_cluster::acl::now;
 use callboard_proto::NodeName;
 use callboard_proto::api::acl::timestamp;
 use callboard_proto::text::Text;
-use parking_lot::Mutex;
 use serde::Serialize;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tracing::{error, warn};
 
-/// Writes the lines.
-pub struct AuditLog(Mutex<Sink>);
+/// The memory for lines that wait for the disk, in bytes.
+const QUEUE_MAX: usize = 4 << 20;
+/// How long a response waits for its line.
+const WAIT: Duration = Duration::from_secs(1);
 
-struct Sink {
-    to: Box<dyn Write + Send>,
-    /// The number of lines that could not be written since the last one that could.
-    lost: u64,
+/// Passes lines to the thread that writes them.
+pub struct AuditLog {
+    queue: mpsc::Sender<Queued>,
+    /// The free bytes of the queue.
+    space: Arc<Semaphore>,
+    /// The number of lines that did not fit since the last one that did.
+    dropped: AtomicU64,
+    /// Set from a wait that timed out until the queue is empty. Meanwhile no response waits.
+    is_behind: AtomicBool,
+}
+
+struct Queued {
+    line: Stamped,
+    _space: OwnedSemaphorePermit,
+    /// Dropping it ends the wait.
+    _done: oneshot::Sender<()>,
 }
 
 /// How a request ended.
@@ -48,6 +67,9 @@ pub(crate) struct AuditLine {
     pub(crate) method: String,
     pub(crate) route: Option<&'static str>,
     pub(crate) target: String,
+    /// The writes of a transaction.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) operations: Vec<String>,
     /// The names of the parameters that the route declares.
     pub(crate) parameters: Vec<&'static str>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -57,49 +79,86 @@ pub(crate) struct AuditLine {
 }
 
 #[derive(Serialize)]
-struct Stamped<'a> {
+struct Stamped {
     time: String,
     #[serde(flatten)]
-    line: &'a AuditLine,
+    line: AuditLine,
     #[serde(skip_serializing_if = "Option::is_none")]
-    lost: Option<u64>,
+    lost: Option<NonZeroU64>,
 }
 
 impl AuditLog {
     /// Each line is passed to `to` in one call.
-    #[must_use]
-    pub fn new(to: impl Write + Send + 'static) -> AuditLog {
-        AuditLog(Mutex::new(Sink { to: Box::new(to), lost: 0 }))
+    ///
+    /// # Errors
+    /// When the thread cannot be started.
+    pub fn start(to: impl Write + Send + 'static) -> io::Result<AuditLog> {
+        let (queue, lines) = mpsc::channel();
+        std::thread::Builder::new().name("audit-log".to_owned()).spawn(move || write_lines(lines, to))?;
+        let space = Arc::new(Semaphore::new(QUEUE_MAX));
+        Ok(AuditLog { queue, space, dropped: AtomicU64::new(0), is_behind: AtomicBool::new(false) })
     }
 
-    /// A failure does not fail the request: a full disk must not keep instances from registering.
-    pub(crate) fn write(&self, line: &AuditLine) {
-        let mut sink = self.0.lock();
-        let lost = Some(sink.lost).filter(|lost| *lost > 0);
+    /// Queues a line and waits until it is written, unless the disk is too slow.
+    pub(crate) async fn write(&self, line: AuditLine) {
+        if let Some(done) = self.enqueue(line)
+            && !self.is_behind.load(Ordering::Relaxed)
+            && tokio::time::timeout(WAIT, done).await.is_err()
+            && !self.is_behind.swap(true, Ordering::Relaxed)
+        {
+            warn!("writing the audit log is slow; responses no longer wait for it");
+        }
+    }
+
+    /// Queues a line, or counts it as lost. The receiver completes after the attempt to write it.
+    pub(crate) fn enqueue(&self, line: AuditLine) -> Option<oneshot::Receiver<()>> {
+        if self.space.available_permits() == QUEUE_MAX {
+            self.is_behind.store(false, Ordering::Relaxed);
+        }
+        let texts = line.operations.iter().chain([&line.target]).map(|text| size_of::<String>() + text.len());
+        let size = u32::try_from(size_of::<Queued>() + texts.sum::<usize>()).unwrap_or(u32::MAX);
+        let Ok(space) = self.space.clone().try_acquire_many_owned(size) else {
+            if self.dropped.fetch_add(1, Ordering::Relaxed) == 0 {
+                error!("the queue of the audit log is full; lines are lost, and requests are still served");
+            }
+            return None;
+        };
+        let lost = NonZeroU64::new(self.dropped.swap(0, Ordering::Relaxed));
+        let (done, waiting) = oneshot::channel();
+        let queued = Queued { line: Stamped { time: timestamp(now()), line, lost }, _space: space, _done: done };
+        self.queue.send(queued).expect("the thread runs as long as the queue exists");
+        Some(waiting)
+    }
+}
+
+fn write_lines(lines: mpsc::Receiver<Queued>, mut to: impl Write) {
+    // The lost lines that the last attempt failed to report, including its own.
+    let mut failed = 0;
+    for mut queued in lines {
+        let lost = failed + queued.line.lost.map_or(0, NonZeroU64::get);
+        queued.line.lost = NonZeroU64::new(lost);
         // A failed write may have left a part of its line.
-        let mut bytes = if lost.is_some() { vec![b'\n'] } else { Vec::new() };
-        serde_json::to_writer(&mut bytes, &Stamped { time: timestamp(now()), line, lost })
-            .expect("a line is plain data");
+        let mut bytes = if failed > 0 { vec![b'\n'] } else { Vec::new() };
+        serde_json::to_writer(&mut bytes, &queued.line).expect("a line is plain data");
         bytes.push(b'\n');
-        let written = sink.to.write_all(&bytes);
-        sink.lost = if written.is_ok() { 0 } else { sink.lost + 1 };
-        match (written, lost) {
-            (Ok(()), Some(lost)) => warn!(lost, "the audit log is written again; lines were lost"),
-            (Err(error), None) => {
+        let written = to.write_all(&bytes);
+        match &written {
+            Ok(()) if lost > 0 => warn!(lost, "the audit log is written again; lines were lost"),
+            Err(error) if failed == 0 => {
                 error!(
-                    error = &error as &dyn std::error::Error,
+                    error = error as &dyn std::error::Error,
                     "writing the audit log failed; requests are still served"
                 );
             }
             _ => {}
         }
+        failed = if written.is_ok() { 0 } else { lost + 1 };
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::io;
-    use std::sync::Arc;
+    use parking_lot::Mutex;
 
     use super::*;
 
@@ -120,10 +179,11 @@ mod tests {
     #[test]
     fn the_first_line_after_a_failure_counts_the_lost_ones() {
         let disk = Disk::default();
-        let log = AuditLog::new(disk.clone());
-        (0..3).for_each(|_| log.write(&AuditLine::default()));
+        let log = AuditLog::start(disk.clone()).unwrap();
+        let write = |_| drop(log.enqueue(AuditLine::default()).unwrap().blocking_recv());
+        (0..3).for_each(write);
         *disk.0.lock() = Some(Vec::new());
-        (0..2).for_each(|_| log.write(&AuditLine::default()));
+        (0..2).for_each(write);
         let bytes = disk.0.lock().take().unwrap();
         let lines = serde_json::Deserializer::from_slice(&bytes).into_iter::<serde_json::Value>();
         assert_eq!(lines.map(|line| line.unwrap()["lost"].as_u64()).collect::<Vec<_>>(), [Some(3), None]);

@@ -1,9 +1,12 @@
 //! Collects the audit line of a request, and writes it when the request ends or is cancelled.
 
+use std::mem;
 use std::net::IpAddr;
 
 use callboard_cluster::acl::Secret;
+use callboard_proto::api::decode;
 use callboard_proto::api::query::Params;
+use callboard_proto::api::txn::{OPS_MAX, TxnOpRequest};
 use callboard_proto::kv::KEY_MAX;
 use callboard_proto::text::Text;
 use http::StatusCode;
@@ -28,7 +31,8 @@ const NAMING: [&str; 3] = ["Kind", "Node", "Name"];
 /// A request in progress.
 pub(crate) struct Audited<'a> {
     api: &'a Api,
-    log: &'a AuditLog,
+    /// `None` once it has the line.
+    log: Option<&'a AuditLog>,
     token: Option<Secret>,
     operation: Option<&'static Operation>,
     writes: bool,
@@ -63,12 +67,17 @@ impl<'a> Audited<'a> {
             datacenter: params.filled("dc").or(params.filled("datacenter")).map(clip),
             ..AuditLine::default()
         };
-        Audited { api, log, token, operation, writes: !request.method.is_safe(), line }
+        Audited { api, log: Some(log), token, operation, writes: !request.method.is_safe(), line }
     }
 
     /// Takes the target from the body, if the path has none.
     pub(crate) fn name_from(&mut self, body: &[u8]) {
-        if self.line.target.is_empty()
+        if self.line.route == Some("/v1/txn") {
+            // A body that cannot be decoded has changed nothing.
+            if let Ok((ops, _)) = decode::parse(body).and_then(decode::with_unknown_fields::<Vec<TxnOpRequest>>) {
+                self.line.operations = ops.iter().take(OPS_MAX).filter(|op| op.is_write()).flat_map(describe).collect();
+            }
+        } else if self.line.target.is_empty()
             && self.operation.is_some_and(|operation| matches!(operation.body, Body::Json(_) | Body::Maybe(_)))
             && let Ok(fields) = serde_json::from_slice::<Map<String, Value>>(body)
         {
@@ -104,6 +113,9 @@ impl<'a> Audited<'a> {
             }
             self.line.accessor = accessor(self.api, self.token.as_ref());
         }
+        if let Some(log) = self.log.take().filter(|_| self.is_logged()) {
+            log.write(mem::take(&mut self.line)).await;
+        }
     }
 
     fn is_logged(&self) -> bool {
@@ -113,8 +125,8 @@ impl<'a> Audited<'a> {
 
 impl Drop for Audited<'_> {
     fn drop(&mut self) {
-        if self.is_logged() {
-            self.log.write(&self.line);
+        if let Some(log) = self.log.filter(|_| self.is_logged()) {
+            log.enqueue(mem::take(&mut self.line));
         }
     }
 }
@@ -129,6 +141,19 @@ fn target(api: &Api, route: &str, argument: &str) -> String {
     let id = argument.strip_suffix("/clone").unwrap_or(argument);
     let is_hidden = route == "/v1/acl/token/" && api.cluster.registry().acl_token(id).is_none();
     if is_hidden { "<hidden>".to_owned() } else { bounded(argument) }
+}
+
+/// The type, verb and name of each part of an operation. A valid one has one part.
+fn describe(op: &TxnOpRequest) -> impl Iterator<Item = String> {
+    let on_node = |node: &str, id: &str, name: &str| format!("{node}/{}", if id.is_empty() { name } else { id });
+    let parts = [
+        op.kv.as_ref().map(|op| ("kv", &op.verb, op.key.clone())),
+        op.node.as_ref().map(|op| ("node", &op.verb, op.node.node.clone())),
+        op.service.as_ref().map(|op| ("service", &op.verb, on_node(&op.node, &op.service.id, &op.service.service))),
+        op.check.as_ref().map(|op| ("check", &op.verb, on_node(&op.check.node, &op.check.id, &op.check.name))),
+        op.session.as_ref().map(|op| ("session", &op.verb, op.session.id.clone())),
+    ];
+    parts.into_iter().flatten().map(|(kind, verb, name)| format!("{kind} {} {}", clip(verb), bounded(&name)))
 }
 
 fn bounded(name: &str) -> String {

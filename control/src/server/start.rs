@@ -394,8 +394,8 @@ impl Server {
 
 fn audit_log(config: &Config) -> Result<Option<AuditLog>, Error> {
     let Some(settings) = &config.audit_log else { return Ok(None) };
-    let file = RotatedFile::open(settings, 0o640);
-    Ok(Some(AuditLog::new(file.map_err(|source| Error::LogFile { path: settings.path.clone(), source })?)))
+    let log = RotatedFile::open(settings, 0o640).and_then(AuditLog::start);
+    log.map(Some).map_err(|source| Error::LogFile { path: settings.path.clone(), source })
 }
 
 /// Removes the permissions of other users from the data directory.
