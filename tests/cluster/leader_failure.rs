@@ -129,6 +129,7 @@ fn writes_go_on_when_the_disk_of_the_leader_is_slow_or_hangs() {
 fn a_leader_without_a_quorum_says_so_and_refuses_writes() {
     let dir = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let servers = servers(dir.path());
+    wait::until("the settings of autopilot", LONG, || servers[0].get("/v1/operator/autopilot/configuration"));
     assert_eq!(contact(&servers[0]), (true, 0));
     for server in &servers[1..] {
         server.process.signal(Signal::STOP);
