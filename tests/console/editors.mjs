@@ -70,8 +70,10 @@ await drive(async (page, { expect, asks }) => {
   await dialog.getByText("JSON", { exact: true }).click();
   for (const json of ['{"Splits": [{"Service": 1, "ServiceSubset": 2}]}', '{"Splits": {}}']) await dialog.getByLabel("Entry as JSON").fill(json);
   await dialog.getByText("Splits must be a list").waitFor();
+  // A dialog that closes even for a moment loses the focus, and lets clicks through.
   await asks(() => page.keyboard.press("Escape"), "dismiss");
   await asks(() => page.keyboard.press("Escape"), "dismiss");
+  assert.ok(await dialog.getByLabel("Entry as JSON").evaluate((field) => field === document.activeElement));
   await asks(() => page.mouse.click(5, 5), "accept");
 
   // A first route to another service gives both a protocol.

@@ -92,12 +92,19 @@ export function Dialog({ title, children, close, wide = false }) {
       if (before instanceof HTMLElement) before.focus();
     };
   }, []);
-  // Browsers close a dialog at a second Escape even if the event is cancelled.
+  // Browsers close a dialog at a second Escape even if `cancel` is prevented, so the key is handled here.
+  const escape = (/** @type {KeyboardEvent} */ event) => {
+    if (event.key !== "Escape" || event.isComposing || event.defaultPrevented) return;
+    event.preventDefault();
+    close();
+  };
+  // They still close it at a back gesture, or while nothing has the focus.
   const stayOpen = () => dialog.current?.isConnected && dialog.current.showModal();
   return html`<dialog
     ref=${dialog}
     class=${wide ? "wide" : ""}
     aria-labelledby=${id}
+    onKeyDown=${escape}
     onCancel=${(/** @type {Event} */ event) => {
       // The event of a dismissed file picker bubbles.
       if (event.target !== dialog.current) return;
