@@ -71,6 +71,13 @@ await drive(async (page, { expect }) => {
   await press("Restore");
   await confirm("Restore");
 
+  const entry = { Kind: "service-intentions", Name: "db" };
+  for (const Action of ["allow", "deny"]) await api("PUT", "/v1/config", { ...entry, Sources: [{ Name: "web", Action }] }, root);
+  await page.goto(`${node}/ui/dc1/services/db/history`);
+  await press("Roll back", page.getByRole("region", { name: "Intentions" }));
+  await confirm("Roll back");
+  assert.ok((await api("GET", "/v1/connect/intentions/check?source=web&destination=db", undefined, root)).Allowed);
+
   // A token with the right to that key alone restores it from the directory.
   expect(/403.*recurse/);
   await api("PUT", "/v1/acl/policy", { Name: "limit", Rules: 'key "shop/limit" { policy = "write" }' }, root);
