@@ -14,7 +14,9 @@ use tokio::process::Command;
 /// GETs a page from a port; none while it is closed.
 async fn page(port: SocketAddr, path: &str) -> Option<(u16, String)> {
     let mut client = Raw::from(tokio::net::TcpStream::connect(port).await.ok()?);
-    client.write(&format!("GET {path} HTTP/1.1\r\nhost: x\r\n\r\n")).await;
+    if !client.try_first_request(&format!("GET {path} HTTP/1.1\r\nhost: x\r\n\r\n")).await {
+        return None;
+    }
     let (head, body) = client.answer().await;
     Some((status(&head), body))
 }
