@@ -112,7 +112,8 @@ function useWindow(table, length) {
       if (!body) return;
       const above = -body.getBoundingClientRect().top;
       const first = Math.max(0, Math.floor(above / ROW) - MORE);
-      const last = Math.max(0, Math.ceil((above + innerHeight) / ROW) + MORE);
+      // A table below the window has its first rows too, for the search of the browser and for screen readers.
+      const last = Math.max(MORE, Math.ceil((above + innerHeight) / ROW) + MORE);
       // A new range for each few rows only, so that scrolling does not draw for each event.
       const steps = [Math.floor(first / 8) * 8, Math.ceil(last / 8) * 8];
       setRange((now) => (now[0] === steps[0] && now[1] === steps[1] ? now : steps));
