@@ -50,7 +50,8 @@ fn follows_the_catalog(watch: bool) {
     let silent = json!({"Name": "silent", "Address": "127.0.0.1", "Port": backends[2].address.port(),
         "Tags": ["traefik.http.routers.silent.rule=PathPrefix(`/silent`)"]});
     http.put_json("/v1/agent/service/register", &silent);
-    register(0, 3);
+    // With a weight of 3, Traefik's order varies between rounds, so a count depends on where it starts.
+    register(0, 4);
     register(1, 1);
     wait::until_true("Traefik to list the instances", STATE_MAX, || stage.answers("/app", 8) == ["one", "two"]);
     assert_eq!(stage.status("/silent"), Some(404), "a service without the tag is not exposed");
@@ -58,7 +59,7 @@ fn follows_the_catalog(watch: bool) {
     let before = [backends[0].requests(), backends[1].requests()];
     assert_eq!(stage.answers("/app", 80), ["one", "two"]);
     let shares = [backends[0].requests() - before[0], backends[1].requests() - before[1]];
-    assert_eq!(shares, [60, 20], "weights 3 and 1 of 80 requests");
+    assert_eq!(shares, [64, 16], "weights 4 and 1 of 80 requests");
 
     let begun = Instant::now();
     let _ = http.put("/v1/agent/check/fail/service:app-0", "").ok();
@@ -78,7 +79,7 @@ fn follows_the_catalog(watch: bool) {
     let title = if watch { "Traefik, catalog by blocking queries" } else { "Traefik, catalog by polling" };
     let mut client = Client::new(title).version(&stage.version);
     client.did("reads routes from tags; services without the tag are not exposed");
-    client.did("divides 80 requests into 60 and 20 for weights of 3 and 1");
+    client.did("divides 80 requests into 64 and 16 for weights of 4 and 1");
     client.did(
         "removes a critical instance, adds a recovered and a new one, and removes the route with the last instance",
     );
