@@ -1,12 +1,11 @@
 //! The audit log of a client agent, and of the server behind it.
 
 use std::fs::File;
-use std::io::{BufRead as _, BufReader};
 use std::process::Command;
 
 use callboard_tests::member::{LONG, Member, RECOVERY, text, wait_for_leader};
 use callboard_tests::node::{MANAGEMENT, Node};
-use callboard_tests::process::succeed;
+use callboard_tests::process::{Process, succeed};
 use callboard_tests::wait;
 use serde_json::{Value, json};
 
@@ -88,13 +87,14 @@ fn requests_are_served_while_the_file_blocks_and_every_lost_line_is_counted() {
     let path = directory.path().join("audit.json");
     succeed(Command::new("mkfifo").arg(&path));
     // Opening it only for reading would wait for the node.
-    let pipe = File::options().read(true).write(true).open(&path).unwrap();
+    let _pipe = File::options().read(true).write(true).open(&path).unwrap();
     let node = Node::dev_with(&["-hcl", &format!("audit_log {{ path = {} }}", json!(path))]);
     let key = "k".repeat(4000);
     for _ in 0..WRITES {
         let _ = node.http.put(&format!("/v1/kv/{key}"), "").ok();
     }
-    let mut lines = BufReader::new(pipe).lines().map(|line| serde_json::from_str::<Value>(&line.unwrap()).unwrap());
+    let reader = Process::start(Command::new("cat").arg(&path));
+    let mut lines = std::iter::repeat_with(|| serde_json::from_str::<Value>(&reader.line(LONG)).unwrap());
     // Reading more than the pipe holds makes space in the queue.
     let mut written = lines.by_ref().take(300).filter(|line| line["target"] == key).count() as u64;
     let _ = node.http.put("/v1/kv/last", "").ok();
