@@ -1,20 +1,15 @@
-//! The data directory: its lock, its file names, and making a new name durable.
+//! The data directory: its lock, and deleting its log or setting it aside.
 //!
 //! One process at a time may use a directory. The content of the files is not this module's concern.
 
-use std::ffi::OsStr;
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use crate::error::Error;
+use crate::file_names::{LOG, is_log_or_checkpoint};
 use crate::folder::{Folder, SystemFolder};
-
-/// The file that every directory with a log has.
-pub(crate) const LOG: &str = "log.redb";
-/// The beginning of the names of checkpoints.
-pub(crate) const CHECKPOINT_PREFIX: &str = "state-";
 
 /// The directory for a log and checkpoints that were set aside.
 pub const OUTDATED: &str = "outdated";
@@ -62,30 +57,19 @@ impl DataDir {
             fs::remove_file(self.path.join(LOG))?;
             sync_dir(&self.path)?;
         }
-        for entry in fs::read_dir(&self.path)? {
-            let entry = entry?;
-            if is_of_log(&entry.file_name()) {
-                fs::remove_file(entry.path())?;
-            }
-        }
+        delete_own_files(&self.path)?;
         sync_dir(&self.path)
     }
 
-    /// Moves the log and the checkpoints into a subdirectory, replacing its contents, and returns its path. The node
+    /// Moves the log and the checkpoints into a subdirectory, replacing earlier ones, and returns its path. The node
     /// that starts next is a new one.
     pub(crate) fn set_aside(&self) -> io::Result<PathBuf> {
         let aside = self.path.join(OUTDATED);
-        if aside.exists() {
-            fs::remove_dir_all(&aside)?;
-        }
-        fs::create_dir(&aside)?;
+        fs::create_dir_all(&aside)?;
+        delete_own_files(&aside)?;
         fs::set_permissions(&aside, fs::metadata(&self.path)?.permissions())?;
-        for entry in fs::read_dir(&self.path)? {
-            let entry = entry?;
-            let name = entry.file_name();
-            if is_of_log(&name) {
-                fs::rename(entry.path(), aside.join(name))?;
-            }
+        for name in own_files(&self.path)? {
+            fs::rename(self.path.join(&name), aside.join(name))?;
         }
         sync_dir(&aside)?;
         sync_dir(&self.path)?;
@@ -102,14 +86,13 @@ impl DataDir {
     }
 }
 
-/// Whether a file belongs to a log of the current format. An operator's text logs may have the same name prefix.
-pub(crate) fn is_log_file(name: &str) -> bool {
-    name.starts_with("log-") && [".wal", ".meta", ".wal.damaged", "-redb.new"].iter().any(|end| name.ends_with(end))
+/// The names of the log's files and the checkpoints in a directory.
+fn own_files(path: &Path) -> io::Result<Vec<String>> {
+    Ok(SystemFolder(path.to_owned()).list()?.into_iter().filter(|name| is_log_or_checkpoint(name)).collect())
 }
 
-/// Whether a file belongs to the log or is a checkpoint.
-fn is_of_log(name: &OsStr) -> bool {
-    name == LOG || name.to_str().is_some_and(|name| is_log_file(name) || name.starts_with(CHECKPOINT_PREFIX))
+fn delete_own_files(path: &Path) -> io::Result<()> {
+    own_files(path)?.iter().try_for_each(|name| fs::remove_file(path.join(name)))
 }
 
 /// Makes the file names in a directory durable: without it a renamed file may be missing after a power failure.
@@ -138,5 +121,39 @@ mod tests {
         let path = dir.path().join("file");
         fs::write(&path, b"").unwrap();
         assert!(matches!(DataDir::open(&path), Err(Error::DataDir { path: named, .. }) if named == path));
+    }
+
+    #[test]
+    fn files_of_an_operator_are_neither_moved_nor_deleted() {
+        let own = [
+            "log.redb",
+            "log-0000000001.wal",
+            "log-0000000002.wal.damaged",
+            "state-00000000000000000003.bad",
+            "state-00000000000000000007.ckpt",
+            "state-0.tmp",
+        ];
+        let others = [
+            "log-20261228.wal",
+            "log-notes.meta",
+            "state-backup.snap",
+            "state-00000000000000000007.ckpt.bak",
+            "state-copy.ckpt",
+            "state-export.tmp",
+        ];
+        let write = |path: &Path| own.iter().chain(&others).for_each(|name| fs::write(path.join(name), "").unwrap());
+        let count = |path: &Path, names: &[&str]| names.iter().filter(|name| path.join(name).exists()).count();
+        let counts = |path: &Path| (count(path, &own), count(path, &others));
+        let dir = tempfile::tempdir().unwrap();
+        let data = DataDir::open(dir.path()).unwrap();
+        write(dir.path());
+        let aside = data.set_aside().unwrap();
+        assert_eq!((counts(dir.path()), counts(&aside)), ((0, 6), (6, 0)));
+        write(&aside);
+        data.set_aside().unwrap();
+        assert_eq!(counts(&aside), (0, 6));
+        write(dir.path());
+        data.delete_log().unwrap();
+        assert_eq!(counts(dir.path()), (0, 6));
     }
 }

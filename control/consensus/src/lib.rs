@@ -11,7 +11,7 @@
 //! | `state` | applies committed entries, restores and checkpoints the machine |
 //! | `log` | entries, vote and committed position: the newest in memory, all of them in append-only files |
 //! | `checkpoint` | checkpoint files: format, checksum, retention, which one a restart loads |
-//! | `data_dir` | the lock of the data directory and the file names in it |
+//! | `data_dir`, `file_names` | the lock of the data directory; the names of the files in it |
 //! | [`folder`] | access to files, which a simulation replaces |
 //! | [`offline`] | converts or truncates the log of a stopped node |
 //! | `abstention` | when a restarted or damaged node must not vote |
@@ -40,6 +40,7 @@ mod divergence;
 mod engine_slot;
 mod era;
 mod error;
+mod file_names;
 pub mod folder;
 mod fork;
 #[cfg(feature = "testing")]

@@ -139,7 +139,7 @@ struct Series {
 impl Series {
     /// The files with an extension and their ages, newest first. Renamed copies are not among them.
     fn files(&self, extension: &str) -> io::Result<Vec<(Duration, PathBuf)>> {
-        let is_time = |text: &str| text.len() == 16 && text.ends_with('Z');
+        let is_time = |text: &str| text.replace(|c: char| c.is_ascii_digit(), "0") == "00000000T000000Z";
         let is_own = |path: &Path| {
             let time = path.file_stem().and_then(|stem| stem.to_str()?.strip_prefix(&self.prefix));
             time.is_some_and(is_time) && path.extension().is_some_and(|found| found == extension)
@@ -184,5 +184,25 @@ impl Series {
         let mut older: Vec<PathBuf> = self.files(COMPLETE)?.into_iter().map(|(_, file)| file).collect();
         older.sort();
         older.into_iter().rev().filter(|file| *file != path).skip(kept).try_for_each(fs::remove_file)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_name_with_a_time_belongs_to_the_series() {
+        let directory = tempfile::tempdir().unwrap();
+        let names = [
+            "a-20261228T120000Z.snap",
+            "a-before-moving-AZ.snap",
+            "a-20261228T120000Z.snap.gz",
+            "b-20261228T120000Z.snap",
+        ];
+        names.iter().for_each(|name| fs::write(directory.path().join(name), "").unwrap());
+        let series = Series { directory: directory.path().to_owned(), prefix: "a-".to_owned() };
+        let found: Vec<PathBuf> = series.files(COMPLETE).unwrap().into_iter().map(|(_, path)| path).collect();
+        assert_eq!(found, [directory.path().join(names[0])]);
     }
 }

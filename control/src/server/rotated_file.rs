@@ -1,6 +1,6 @@
 //! A file of lines that is rotated by size and age.
 //!
-//! A rotated file has the time since 1970 in its name. The oldest files beyond the configured number are removed.
+//! A rotated file has the nanoseconds since 1970 in its name. The oldest files beyond the configured number are removed.
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -9,6 +9,9 @@ use std::path::{Path, PathBuf};
 use std::time::{Instant, SystemTime};
 
 use crate::config::LogFile;
+
+/// The width of the time in a name. A date or a counter in the name of another program's file is shorter.
+const TIME_DIGITS: usize = 19;
 
 /// The open file.
 pub(super) struct RotatedFile {
@@ -72,23 +75,24 @@ impl RotatedFile {
 fn rotated_name(path: &Path, time: u128) -> PathBuf {
     let stem = path.file_stem().unwrap_or_default().to_string_lossy();
     let ending = path.extension().map(|ending| format!(".{}", ending.to_string_lossy())).unwrap_or_default();
-    path.with_file_name(format!("{stem}-{time}{ending}"))
+    path.with_file_name(format!("{stem}-{time:0TIME_DIGITS$}{ending}"))
 }
 
-/// The rotated files, oldest first.
+/// The regular files whose names [`rotated_name`] gives for `path`, oldest first.
 fn rotated_files(path: &Path) -> io::Result<Vec<PathBuf>> {
     let stem = format!("{}-", path.file_stem().unwrap_or_default().to_string_lossy());
     let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
     let mut found = Vec::new();
     for entry in std::fs::read_dir(folder)? {
-        let path = entry?.path();
-        let name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
-        if let Some(time) = name.strip_prefix(&stem).and_then(|time| time.parse::<u128>().ok()) {
-            found.push((time, path));
+        let entry = entry?;
+        let name = entry.file_name();
+        let time = name.to_str().and_then(|name| name.strip_prefix(&stem)?.get(..TIME_DIGITS)?.parse().ok());
+        if time.is_some_and(|time| rotated_name(path, time).ends_with(&name)) && entry.file_type()?.is_file() {
+            found.push(entry.path());
         }
     }
     found.sort();
-    Ok(found.into_iter().map(|(_, path)| path).collect())
+    Ok(found)
 }
 
 #[cfg(test)]
@@ -114,5 +118,24 @@ mod tests {
         std::fs::remove_file(&path).unwrap();
         file.write_all(b"again\n").unwrap();
         assert_eq!(std::fs::read_to_string(&path).unwrap(), "again\n");
+    }
+
+    #[test]
+    fn rotation_removes_only_its_own_files() {
+        let folder = tempfile::tempdir().unwrap();
+        let others =
+            ["20261228.snap", "20261228.log", "20261228120000.log", "2.log", "2", "1700000000000000000.log.gz"]
+                .map(|end| folder.path().join(format!("callboard-{end}")));
+        others.iter().for_each(|path| std::fs::write(path, "other").unwrap());
+        std::fs::create_dir(folder.path().join("callboard-1700000000000000000.log")).unwrap();
+        let logs =
+            ["callboard.jsonl", "callboard.log", "callboard", "callboard.log.1"].map(|name| folder.path().join(name));
+        for path in &logs {
+            let settings = LogFile { path: path.clone(), bytes_max: Some(1), age_max: Duration::MAX, kept: Some(2) };
+            let mut file = RotatedFile::open(&settings, 0o600).unwrap();
+            (0..5).for_each(|_| file.write_all(b"line\n").unwrap());
+        }
+        others.iter().for_each(|path| assert!(path.exists(), "{}", path.display()));
+        assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), others.len() + 1 + 3 * logs.len());
     }
 }

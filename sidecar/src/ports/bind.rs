@@ -1,6 +1,7 @@
 //! Binds the addresses of the ports, once for each worker.
 
 use std::io;
+use std::os::unix::fs::FileTypeExt as _;
 use std::path::Path;
 
 use socket2::{Domain, Type};
@@ -57,6 +58,10 @@ fn bind_tcp(mut address: std::net::SocketAddr, count: usize) -> io::Result<(List
 }
 
 fn bind_unix(path: &Path, count: usize) -> io::Result<(ListenAddress, Vec<BoundSocket>)> {
+    // Connections to a regular file are refused too, so the next check would take it for an abandoned socket.
+    if path.metadata().is_ok_and(|found| !found.file_type().is_socket()) {
+        return Err(io::Error::new(io::ErrorKind::AlreadyExists, "the path exists and is not a socket"));
+    }
     // The file stays when a process ends. It is replaced only where no process accepts connections.
     if std::os::unix::net::UnixStream::connect(path)
         .is_err_and(|error| error.kind() == io::ErrorKind::ConnectionRefused)
@@ -64,4 +69,18 @@ fn bind_unix(path: &Path, count: usize) -> io::Result<(ListenAddress, Vec<BoundS
         std::fs::remove_file(path)?;
     }
     share(vec![BoundSocket::unix(std::os::unix::net::UnixListener::bind(path)?, false)], count)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_regular_file_is_not_replaced_by_a_socket() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("web");
+        std::fs::write(&path, "data").unwrap();
+        assert!(bind_unix(&path, 1).is_err_and(|error| error.to_string().contains("is not a socket")));
+        assert_eq!(std::fs::read_to_string(&path).unwrap(), "data");
+    }
 }

@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use openraft::LogIdOptionExt;
 
 use super::file::{Checkpoint, Source};
+use crate::file_names::{checkpoint_name, unfinished_checkpoint_name};
 use crate::folder::{Cursor, Folder};
 use crate::types::Meta;
 
@@ -18,7 +19,7 @@ const SYNC_BYTES: u64 = 2 << 20;
 
 /// The name of a complete checkpoint.
 pub(super) fn final_name(meta: &Meta) -> String {
-    format!("state-{:020}.ckpt", meta.last_log_id.index().unwrap_or(0))
+    checkpoint_name(meta.last_log_id.index().unwrap_or(0))
 }
 
 /// A checkpoint being received.
@@ -88,7 +89,7 @@ pub(crate) struct Unfinished {
 
 impl Unfinished {
     pub(super) fn create(folder: &Arc<dyn Folder>, serial: &AtomicU64) -> io::Result<Self> {
-        let name = format!("state-{}.tmp", serial.fetch_add(1, Ordering::Relaxed));
+        let name = unfinished_checkpoint_name(serial.fetch_add(1, Ordering::Relaxed));
         let to = Cursor { file: folder.create(&name)?, offset: 0 };
         Ok(Self { folder: Arc::clone(folder), name, to, synced: 0 })
     }

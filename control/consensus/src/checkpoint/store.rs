@@ -14,8 +14,8 @@ use tracing::{info, warn};
 use super::file::{Checkpoint, Source};
 use super::format;
 use super::incoming::{Destination, Incoming, Unfinished};
-use crate::data_dir::CHECKPOINT_PREFIX;
 use crate::error::Error;
+use crate::file_names::{damaged_checkpoint_name, is_checkpoint, is_unfinished_checkpoint};
 use crate::folder::Folder;
 use crate::machine::{CheckpointWriter, Machine};
 use crate::types::{LogId, Meta};
@@ -70,7 +70,7 @@ impl CheckpointStore {
                 Ok(found) => found,
                 Err(error) if error.kind() == io::ErrorKind::InvalidData => {
                     warn!(path = %path.display(), error = &error as &dyn std::error::Error, "damaged checkpoint renamed to *.bad; trying an older one");
-                    folder.rename(&name, &name.replace(".ckpt", ".bad")).map_err(unusable)?;
+                    folder.rename(&name, &damaged_checkpoint_name(&name)).map_err(unusable)?;
                     continue;
                 }
                 Err(source) => return Err(Error::DataDir { path, source }),
@@ -226,14 +226,13 @@ impl CheckpointStore {
 /// Lists checkpoints, newest first, and removes the unfinished files of an interrupted process.
 fn tidy(folder: &dyn Folder) -> io::Result<Vec<String>> {
     let mut found = Vec::new();
-    for name in folder.list()?.into_iter().filter(|name| name.starts_with(CHECKPOINT_PREFIX)) {
-        if name.ends_with(".ckpt") {
+    for name in folder.list()? {
+        if is_checkpoint(&name) {
             found.push(name);
-        } else if name.ends_with(".tmp") {
+        } else if is_unfinished_checkpoint(&name) {
             folder.remove(&name)?;
         }
     }
-    // The number in the name has a fixed width, so names sort in numeric order.
     found.sort_unstable_by(|a, b| b.cmp(a));
     Ok(found)
 }

@@ -19,7 +19,7 @@ use tracing::error;
 use super::cache::{LogCache, weight};
 use super::files::Files;
 use super::index::{Index, View};
-use super::record::segment_number;
+use crate::file_names::segment_number;
 use crate::folder::{Folder, unblock};
 use crate::types::{Entry, LogId, Types, Vote};
 

@@ -11,8 +11,9 @@ use tracing::warn;
 
 use super::index::Index;
 use super::manifest::{EndMark, Manifest, Repair};
-use super::record::{self, Position, Record, segment_name, segment_number};
+use super::record::{self, Position, Record};
 use super::scan::Scan;
+use crate::file_names::{segment_name, segment_number};
 use crate::folder::{File, Folder, find};
 use crate::types::{Entry, LogId, Vote};
 

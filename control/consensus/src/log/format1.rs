@@ -16,7 +16,7 @@ use tracing::info;
 use super::files::Files;
 use super::manifest::{Manifest, Repair};
 use super::scan::{Rest, Scan};
-use crate::data_dir::{LOG, is_log_file};
+use crate::file_names::{LOG, UNFINISHED_LOG, is_log_file};
 use crate::folder::{Folder, find};
 use crate::types::Entry;
 
@@ -31,8 +31,6 @@ const NOTE: &str = "The log of this data directory is in the files log-*. Keep t
                     cannot read them.\nTo go back to 0.3.0, run `callboard data-dir downgrade` of the newer release.\n";
 /// No database is shorter than its first page.
 const DATABASE_MIN: u64 = 4096;
-/// The name of a note or a database until it is complete.
-const UNFINISHED: &str = "log-redb.new";
 /// How many bytes of entries are converted at a time.
 const STEP_BYTES: usize = 256 << 10;
 /// The page cache of redb.
@@ -56,10 +54,10 @@ pub(crate) fn occupant(folder: &dyn Folder) -> io::Result<Occupant> {
 
 /// Puts the note in the place of the database.
 pub(super) fn leave_note(folder: &dyn Folder) -> io::Result<()> {
-    let file = folder.create(UNFINISHED)?;
+    let file = folder.create(UNFINISHED_LOG)?;
     file.write_at(0, NOTE.as_bytes())?;
     file.sync()?;
-    folder.rename(UNFINISHED, LOG)?;
+    folder.rename(UNFINISHED_LOG, LOG)?;
     folder.sync()
 }
 
@@ -110,8 +108,8 @@ pub(crate) fn downgrade(files: Files) -> io::Result<()> {
     if manifest.repair != Repair::None {
         return Err(io::Error::other("the log was damaged; run the server until it has been repaired"));
     }
-    let file = folder.create(UNFINISHED)?;
-    let path = folder.path().join(UNFINISHED);
+    let file = folder.create(UNFINISHED_LOG)?;
+    let path = folder.path().join(UNFINISHED_LOG);
     let database = Database::builder().set_cache_size(CACHE_BYTES).create(path).map_err(failed)?;
     let write = database.begin_write().map_err(failed)?;
     {
@@ -133,7 +131,7 @@ pub(crate) fn downgrade(files: Files) -> io::Result<()> {
     write.commit().map_err(failed)?;
     drop(database);
     file.sync()?;
-    folder.rename(UNFINISHED, LOG)?;
+    folder.rename(UNFINISHED_LOG, LOG)?;
     delete_segments(&*folder)
 }
 

@@ -7,7 +7,8 @@ use std::sync::Arc;
 
 use openraft::LogIdOptionExt as _;
 
-use super::record::{self, Position, Record, segment_name};
+use super::record::{self, Position, Record};
+use crate::file_names::segment_name;
 use crate::folder::{Cursor, Folder};
 use crate::types::Entry;
 

@@ -11,13 +11,10 @@ use serde::{Deserialize, Serialize};
 use tracing::warn;
 
 use super::record::{self, Position};
+use crate::file_names::{END_MARK, MANIFESTS};
 use crate::folder::{Cursor, File, Folder, find};
 use crate::types::{LogId, Vote};
 
-/// The files of the manifest.
-pub(super) const COPIES: [&str; 2] = ["log-a.meta", "log-b.meta"];
-/// The file of the [`EndMark`].
-const END: &str = "log-end.meta";
 /// The format of the data directory, which is the first field of the manifest in every release.
 const FORMAT: u32 = 2;
 
@@ -70,7 +67,7 @@ impl Manifest {
 
     /// Reads the newer intact copy; `None` if neither is intact.
     pub(super) fn read(folder: &dyn Folder) -> io::Result<Option<Self>> {
-        let copies = [read::<Self>(folder, COPIES[0], 0)?, read(folder, COPIES[1], 0)?];
+        let copies = [read::<Self>(folder, MANIFESTS[0], 0)?, read(folder, MANIFESTS[1], 0)?];
         match copies.into_iter().flatten().max_by_key(|copy| copy.serial) {
             Some(Self { format, .. }) if format != FORMAT => {
                 Err(io::Error::new(io::ErrorKind::Unsupported, format!("format {format} needs a newer release")))
@@ -83,7 +80,7 @@ impl Manifest {
     /// relies on the second copy while it replaces the first.
     pub(super) fn mend_copies(&self, folder: &dyn Folder) -> io::Result<()> {
         let mut differing = Vec::new();
-        for name in COPIES {
+        for name in MANIFESTS {
             match read::<Self>(folder, name, 0)? {
                 // The process that wrote it may have been killed before its sync.
                 Some(copy) if copy == *self => folder.open(name)?.sync()?,
@@ -102,7 +99,7 @@ impl Manifest {
     /// Makes the manifest durable.
     pub(super) fn write(&mut self, folder: &dyn Folder) -> io::Result<()> {
         self.serial += 1;
-        COPIES.into_iter().try_for_each(|name| self.write_copy(folder, name))
+        MANIFESTS.into_iter().try_for_each(|name| self.write_copy(folder, name))
     }
 
     fn write_copy(&self, folder: &dyn Folder, name: &str) -> io::Result<()> {
@@ -139,11 +136,15 @@ pub(super) struct EndMark {
 impl EndMark {
     /// The stored position; the lowest one if there is none.
     pub(super) fn read(folder: &dyn Folder, salt: u64) -> io::Result<Position> {
-        Ok(read(folder, END, salt)?.unwrap_or_default())
+        Ok(read(folder, END_MARK, salt)?.unwrap_or_default())
     }
 
     pub(super) fn open(folder: &dyn Folder, salt: u64) -> io::Result<Self> {
-        Ok(Self { file: find(folder, END)?.map_or_else(|| folder.create(END), Ok)?, salt, buffer: Vec::new() })
+        Ok(Self {
+            file: find(folder, END_MARK)?.map_or_else(|| folder.create(END_MARK), Ok)?,
+            salt,
+            buffer: Vec::new(),
+        })
     }
 
     pub(super) fn set(&mut self, end: Position) -> io::Result<()> {

@@ -14,16 +14,13 @@ use tracing::{error, warn};
 
 use super::files::Files;
 use super::format1::{self, Occupant};
-use super::manifest::{COPIES, Manifest, Repair};
-use super::record::{Position, segment_name, segment_number};
+use super::manifest::{Manifest, Repair};
+use super::record::Position;
 use super::scan::{Rest, Scan};
-use crate::data_dir::is_log_file;
 use crate::error::Error;
+use crate::file_names::{DAMAGED, MANIFESTS, is_log_file, segment_name, segment_number};
 use crate::folder::{Cursor, Folder, find};
 use crate::types::{LogId, Meta};
-
-/// The file suffix of the copies of the segments that the last repair removed.
-const DAMAGED: &str = ".damaged";
 
 /// Whether entries may be removed that no other node can send again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -56,7 +53,7 @@ impl Inspected {
                 let reason = format!(
                     "both {} are damaged or missing; empty the data directory, then let this server join its cluster again \
                      or restore a snapshot",
-                    COPIES.join(" and ")
+                    MANIFESTS.join(" and ")
                 );
                 return Err(io::Error::new(io::ErrorKind::InvalidData, reason));
             }

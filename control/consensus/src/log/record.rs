@@ -44,16 +44,6 @@ impl Position {
     }
 }
 
-/// The file name of a segment.
-pub(super) fn segment_name(segment: u64) -> String {
-    format!("log-{segment:010}.wal")
-}
-
-/// The number of the segment with a file name.
-pub(super) fn segment_number(name: &str) -> Option<u64> {
-    name.strip_prefix("log-")?.strip_suffix(".wal")?.parse().ok()
-}
-
 /// Replaces the bytes in `buffer` with a record.
 pub(super) fn encode(content: &impl Serialize, seed: u64, buffer: &mut Vec<u8>) -> io::Result<()> {
     buffer.clear();

@@ -9,7 +9,8 @@ use openraft::LogIdOptionExt as _;
 
 use super::index::Index;
 use super::manifest::{EndMark, Manifest};
-use super::record::{self, Position, Record, segment_name};
+use super::record::{self, Position, Record};
+use crate::file_names::segment_name;
 use crate::folder::{Cursor, Folder, find};
 use crate::types::LogId;
 

@@ -11,9 +11,9 @@ use openraft::testing::{blank_ent, log_id};
 use tempfile::TempDir;
 
 use super::files::Files;
-use super::manifest::{COPIES, Repair};
-use super::record::{segment_name, segment_number};
+use super::manifest::Repair;
 use super::{Inspected, Loss, format1};
+use crate::file_names::{MANIFESTS, segment_name, segment_number};
 use crate::folder::{File, Folder, SystemFolder};
 use crate::machine::Nothing;
 use crate::types::{Entry, Meta, Types, Vote};
@@ -178,11 +178,11 @@ fn damage_that_a_checkpoint_covers_costs_nothing() {
 #[test]
 fn the_vote_survives_the_loss_of_either_copy_and_is_never_made_up() {
     let dir = filled(2);
-    for name in COPIES {
+    for name in MANIFESTS {
         flip(&dir, name, 20);
         assert_eq!(open(&dir).unwrap().manifest.vote, Some(Vote::new(1, 2)));
     }
-    COPIES.iter().for_each(|name| flip(&dir, name, 20));
+    MANIFESTS.iter().for_each(|name| flip(&dir, name, 20));
     assert!(matches!(open(&dir), Err(Error::ReadLog { .. })));
     fs::remove_file(dir.path().join("log.redb")).unwrap();
     assert!(matches!(open(&dir), Err(Error::ReadLog { .. })));

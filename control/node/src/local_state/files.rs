@@ -97,15 +97,14 @@ fn convert_version_1(folder: &Path) -> io::Result<()> {
         key: Key,
         entry: Entry,
     }
-    let has = |path: &Path, extension: &str| path.extension().is_some_and(|found| found == extension);
     let mut paths = fs::read_dir(folder)?.map(|file| Ok(file?.path())).collect::<io::Result<Vec<_>>>()?;
-    paths.retain(|path| has(path, "json") || has(path, "attempt"));
+    paths.retain(|path| is_of_version_1(path));
     let mut is_complete = folder.join(COMPLETE_1).exists();
     if is_complete || !folder.join(JOURNAL).exists() {
         let mut contents = Contents::default();
         for path in &paths {
             let bytes = fs::read(path)?;
-            if has(path, "attempt") {
+            if path.extension().is_some_and(|found| found == "attempt") {
                 // A file that was not written whole belongs to a write that had not begun.
                 contents.attempts.extend(serde_json::from_slice(&bytes).ok().map(|read| (AttemptId::random(), read)));
             } else if let Ok(EntryFile { key, entry }) = serde_json::from_slice(&bytes) {
@@ -123,6 +122,15 @@ fn convert_version_1(folder: &Path) -> io::Result<()> {
         }
     }
     paths.iter().try_for_each(fs::remove_file)
+}
+
+/// Whether a file has the name of an entry or an attempt of version 1.
+fn is_of_version_1(path: &Path) -> bool {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    [("service-", ".json"), ("check-", ".json"), ("", ".attempt")]
+        .into_iter()
+        .filter_map(|(prefix, suffix)| name.strip_prefix(prefix)?.strip_suffix(suffix))
+        .any(|id| id.len() == 16 && id.bytes().all(|byte| byte.is_ascii_hexdigit()))
 }
 
 /// Keeps a copy of a damaged file.
@@ -233,16 +241,21 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         write(dir.path(), [vec![put(7)]]).await;
         for (name, text) in [
-            ("service-1.json", r#"{"version":1,"key":{"Service":"i1"},"entry":{"Deregistered":"Client"}}"#),
-            ("1.attempt", r#"{"keys":[{"Service":"i2"}],"removes":false,"writer":"Node"}"#),
-            ("2.attempt", "{"),
+            (
+                "service-00000000000000a1.json",
+                r#"{"version":1,"key":{"Service":"i1"},"entry":{"Deregistered":"Client"}}"#,
+            ),
+            ("00000000000000a1.attempt", r#"{"keys":[{"Service":"i2"}],"removes":false,"writer":"Node"}"#),
+            ("00000000000000a2.attempt", "{"),
+            ("service-web.json", "a file of an operator"),
             ("complete", ""),
         ] {
             fs::write(dir.path().join(name), text).unwrap();
         }
         for _ in 0..2 {
             assert_eq!(read(dir.path()), (vec![key(1)], 1, false));
-            assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 2);
+            assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 3);
+            assert!(dir.path().join("service-web.json").exists());
         }
     }
 }
