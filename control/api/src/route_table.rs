@@ -17,7 +17,8 @@ use crate::route_schema::schema_of;
 use crate::{openapi, reply};
 
 /// All routes. Each handler module declares its own.
-const FAMILIES: &[&[Route]] = &[
+// With a `const`, every crate that reads the table would compile all handlers again.
+static FAMILIES: &[&[Route]] = &[
     acl::authorize::ROUTES,
     acl::bootstrap::ROUTES,
     acl::login::ROUTES,

@@ -14,6 +14,7 @@ use callboard_cluster::client_connections::{ClientConnections, ConnectionPermit,
 use callboard_cluster::descriptors::{Descriptor, Purpose};
 use callboard_cluster::tls::Tls;
 use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
 use http::{Request, StatusCode};
 use hyper::body::Incoming;
 use hyper::server::conn::{http1, http2};
@@ -119,20 +120,22 @@ impl HttpListener {
 }
 
 /// Serves requests until `stop` is cancelled, then gives open ones `DRAIN_MAX` to finish.
-pub async fn serve(api: Arc<Api>, listeners: Vec<HttpListener>, stop: CancellationToken) {
-    let clients = ClientConnections::default();
-    let connections = TaskTracker::new();
-    let loops = listeners.iter().map(|listener| accept(&api, listener, &clients, &connections, &stop));
-    tokio::select! {
-        _ = futures_util::future::join_all(loops) => {}
-        () = clear_caches(&api) => {}
-    }
-    // Accept no new connections while open ones finish.
-    drop(listeners);
-    connections.close();
-    if tokio::time::timeout(DRAIN_MAX, connections.wait()).await.is_err() {
-        warn!(left = connections.len(), "stopped before all open requests completed");
-    }
+pub fn serve(api: Arc<Api>, listeners: Vec<HttpListener>, stop: CancellationToken) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let clients = ClientConnections::default();
+        let connections = TaskTracker::new();
+        let loops = listeners.iter().map(|listener| accept(&api, listener, &clients, &connections, &stop));
+        tokio::select! {
+            _ = futures_util::future::join_all(loops) => {}
+            () = clear_caches(&api) => {}
+        }
+        // Accept no new connections while open ones finish.
+        drop(listeners);
+        connections.close();
+        if tokio::time::timeout(DRAIN_MAX, connections.wait()).await.is_err() {
+            warn!(left = connections.len(), "stopped before all open requests completed");
+        }
+    })
 }
 
 /// Clears the caches periodically, so that an idle node frees their memory. Active readers pay one more encoding.

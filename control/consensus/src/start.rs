@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{InitializeError, RaftError};
 use openraft::{Config, LogIdOptionExt, SnapshotPolicy};
@@ -90,90 +91,93 @@ pub(crate) enum Part {
     Observer,
 }
 
-/// Starts the engine and the background task after the directory has been read.
-pub(crate) async fn run(
+/// Starts the engine and the background task after the directory has been read. The future is boxed, so that the engine is
+/// compiled here and not in each crate that starts a node.
+pub(crate) fn run(
     opened: Opened,
     options: Arc<Options>,
     config: Arc<Config>,
     transport: Option<Arc<dyn Transport>>,
     part: Part,
-) -> Result<Raft, Error> {
-    let Opened { dir, node_id, log, checkpoints, mut state, applied } = opened;
-    let network = Network { transport, append_max: options.election_max, log: log.clone() };
-    let followed = log.vote().is_some_and(|vote| vote.committed && vote.leader_id.node_id != node_id);
-    let lease = if followed || log.needs_repair { options.election_max } else { Duration::ZERO };
-    let abstention = Arc::new(Abstention::new(Instant::now() + lease, log.needs_repair));
-    let quiet = QuietUntil::new(abstention.lease_end());
-    let begun = match catch_up(&log, &mut state, dir.as_ref(), &options).await {
-        Ok(()) => openraft::Raft::new(node_id, Arc::clone(&config), network.clone(), log.clone(), state)
-            .await
-            .map_err(|fatal| Error::Fatal { reason: fatal.to_string() }),
-        Err(error) => Err(error),
-    };
-    let engine: Engine = match begun {
-        Ok(engine) => engine,
-        Err(error) => {
-            // The file is closed before the directory is unlocked, so that another attempt can follow at once.
-            log.close().await;
-            return Err(error);
+) -> BoxFuture<'static, Result<Raft, Error>> {
+    Box::pin(async move {
+        let Opened { dir, node_id, log, checkpoints, mut state, applied } = opened;
+        let network = Network { transport, append_max: options.election_max, log: log.clone() };
+        let followed = log.vote().is_some_and(|vote| vote.committed && vote.leader_id.node_id != node_id);
+        let lease = if followed || log.needs_repair { options.election_max } else { Duration::ZERO };
+        let abstention = Arc::new(Abstention::new(Instant::now() + lease, log.needs_repair));
+        let quiet = QuietUntil::new(abstention.lease_end());
+        let begun = match catch_up(&log, &mut state, dir.as_ref(), &options).await {
+            Ok(()) => openraft::Raft::new(node_id, Arc::clone(&config), network.clone(), log.clone(), state)
+                .await
+                .map_err(|fatal| Error::Fatal { reason: fatal.to_string() }),
+            Err(error) => Err(error),
+        };
+        let engine: Engine = match begun {
+            Ok(engine) => engine,
+            Err(error) => {
+                // The file is closed before the directory is unlocked, so that another attempt can follow at once.
+                log.close().await;
+                return Err(error);
+            }
+        };
+        if log.needs_repair {
+            warn!("this server neither votes nor leads until a leader has repaired its log");
         }
-    };
-    if log.needs_repair {
-        warn!("this server neither votes nor leads until a leader has repaired its log");
-    }
-    let published = PublishedStatus::new(Status::read(&engine.metrics().borrow_watched()));
-    let (status, changes) = (published.status.subscribe(), published.changes.subscribe());
-    let leadership = published.leadership.subscribe();
-    let (alive, gone) = oneshot::channel();
-    let slot = Arc::new(EngineSlot::new(engine.clone(), config, network));
-    let checkpointer = Checkpointer::new(Arc::clone(&slot));
-    let observer = match part {
-        Part::Observer => Some(published),
-        Part::Member => {
-            let maintenance = Maintenance {
-                engine: Arc::clone(&slot),
-                abstention: Arc::clone(&abstention),
-                quiet: quiet.clone(),
-                checkpointer: checkpointer.clone(),
-                options: Arc::clone(&options),
-                checkpoints: Arc::clone(&checkpoints),
-                applied: Arc::clone(&applied),
-                published,
-                gone,
-            };
-            tokio::spawn(maintenance.run());
-            None
+        let published = PublishedStatus::new(Status::read(&engine.metrics().borrow_watched()));
+        let (status, changes) = (published.status.subscribe(), published.changes.subscribe());
+        let leadership = published.leadership.subscribe();
+        let (alive, gone) = oneshot::channel();
+        let slot = Arc::new(EngineSlot::new(engine.clone(), config, network));
+        let checkpointer = Checkpointer::new(Arc::clone(&slot));
+        let observer = match part {
+            Part::Observer => Some(published),
+            Part::Member => {
+                let maintenance = Maintenance {
+                    engine: Arc::clone(&slot),
+                    abstention: Arc::clone(&abstention),
+                    quiet: quiet.clone(),
+                    checkpointer: checkpointer.clone(),
+                    options: Arc::clone(&options),
+                    checkpoints: Arc::clone(&checkpoints),
+                    applied: Arc::clone(&applied),
+                    published,
+                    gone,
+                };
+                tokio::spawn(maintenance.run());
+                None
+            }
+        };
+        let raft = Raft::new(Shared {
+            node_id,
+            forks: ForkCheck { engine: Arc::clone(&slot), log: log.clone(), checkpoints: Arc::clone(&checkpoints) },
+            engine: slot,
+            applied,
+            log,
+            checkpoints,
+            proposals: Semaphore::new(options.proposals_max.min(Semaphore::MAX_PERMITS)),
+            proposal_bytes: Semaphore::new((options.proposal_bytes_max / BYTES_UNIT).min(Semaphore::MAX_PERMITS)),
+            checkpointer,
+            status,
+            changes,
+            abstention,
+            quiet,
+            changing: tokio::sync::Mutex::default(),
+            leadership,
+            dir: Mutex::new(dir),
+            outdated: AtomicBool::new(false),
+            observer,
+            options,
+            _alive: alive,
+        });
+        match lead(&engine, &raft).await {
+            Ok(()) => Ok(raft),
+            Err(error) => {
+                raft.shutdown().await;
+                Err(error)
+            }
         }
-    };
-    let raft = Raft::new(Shared {
-        node_id,
-        forks: ForkCheck { engine: Arc::clone(&slot), log: log.clone(), checkpoints: Arc::clone(&checkpoints) },
-        engine: slot,
-        applied,
-        log,
-        checkpoints,
-        proposals: Semaphore::new(options.proposals_max.min(Semaphore::MAX_PERMITS)),
-        proposal_bytes: Semaphore::new((options.proposal_bytes_max / BYTES_UNIT).min(Semaphore::MAX_PERMITS)),
-        checkpointer,
-        status,
-        changes,
-        abstention,
-        quiet,
-        changing: tokio::sync::Mutex::default(),
-        leadership,
-        dir: Mutex::new(dir),
-        outdated: AtomicBool::new(false),
-        observer,
-        options,
-        _alive: alive,
-    });
-    match lead(&engine, &raft).await {
-        Ok(()) => Ok(raft),
-        Err(error) => {
-            raft.shutdown().await;
-            Err(error)
-        }
-    }
+    })
 }
 
 /// Starts a cluster if there is none yet, and leads it if this node is the only voter.

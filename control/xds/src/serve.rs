@@ -8,6 +8,7 @@ use std::time::Duration;
 use callboard_cluster::StreamHandler;
 use callboard_cluster::descriptors::{Descriptor, Purpose};
 use callboard_cluster::tls::Tls;
+use futures_util::future::BoxFuture;
 use http::{Request, Response};
 use hyper::body::Incoming;
 use hyper::server::conn::http2;
@@ -70,12 +71,14 @@ impl GrpcListener {
 }
 
 /// Serves until `stop` is cancelled.
-pub async fn serve(xds: Arc<Xds>, listeners: Vec<GrpcListener>, stop: CancellationToken) {
-    let (permits, connections) = (Arc::new(Semaphore::new(CONNECTIONS_MAX)), TaskTracker::new());
-    let loops = listeners.iter().map(|listener| accept(&xds, listener, &permits, &connections, &stop));
-    futures_util::future::join_all(loops).await;
-    connections.close();
-    connections.wait().await;
+pub fn serve(xds: Arc<Xds>, listeners: Vec<GrpcListener>, stop: CancellationToken) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let (permits, connections) = (Arc::new(Semaphore::new(CONNECTIONS_MAX)), TaskTracker::new());
+        let loops = listeners.iter().map(|listener| accept(&xds, listener, &permits, &connections, &stop));
+        futures_util::future::join_all(loops).await;
+        connections.close();
+        connections.wait().await;
+    })
 }
 
 async fn accept(

@@ -3,6 +3,7 @@
 //! Selects the probe of the definition, and applies its timeout and output limit. The runner decides what the result
 //! means for the status over time.
 
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -98,14 +99,20 @@ pub fn timeout(definition: &CheckDefinition) -> Duration {
 /// TTL and alias checks are not run; their report is critical and says so.
 pub async fn probe(definition: &CheckDefinition, context: &Context) -> Report {
     let started = Instant::now();
-    let limit = timeout(definition);
-    let max = definition.output_max;
-    // Boxed, so that the tasks of idle checks stay small.
-    let result = match &definition.probe {
-        Probe::Script { args } => Box::pin(script(args, context.hidden, max, limit)).await,
-        other => Box::pin(run(other, context, max, started + limit, limit)).await,
-    };
-    report(result, started, max)
+    report(start(definition, context, started).await, started, definition.output_max)
+}
+
+/// The future is boxed, so that the tasks of idle checks stay small and the probes are compiled only in this crate.
+fn start<'a>(
+    definition: &'a CheckDefinition,
+    context: &'a Context,
+    started: Instant,
+) -> Pin<Box<dyn Future<Output = Result<Answer, Fault>> + Send + 'a>> {
+    let (limit, max) = (timeout(definition), definition.output_max);
+    match &definition.probe {
+        Probe::Script { args } => Box::pin(script(args, context.hidden, max, limit)),
+        other => Box::pin(run(other, context, max, started + limit, limit)),
+    }
 }
 
 /// Runs a function once, with the timeout and output limit of a definition.

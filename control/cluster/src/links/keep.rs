@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
+use futures_util::future::BoxFuture;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use tokio::time::{Instant, sleep, timeout};
@@ -28,12 +29,14 @@ const SIBLING_INTERVAL: Duration = Duration::from_secs(10);
 
 impl Links {
     /// Keeps a link to every known datacenter, until stopped.
-    pub async fn run(self, stop: CancellationToken) {
-        if self.0.options.disabled.is_none() {
-            let joins = join_all(self.0.options.retry_join.iter().map(|address| self.keep_joined(address)));
-            let all = async { tokio::join!(self.follow_directory(), self.inform_siblings(), joins) };
-            stop.run_until_cancelled(Box::pin(all)).await;
-        }
+    pub fn run(self, stop: CancellationToken) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            if self.0.options.disabled.is_none() {
+                let joins = join_all(self.0.options.retry_join.iter().map(|address| self.keep_joined(address)));
+                let all = async { tokio::join!(self.follow_directory(), self.inform_siblings(), joins) };
+                stop.run_until_cancelled(Box::pin(all)).await;
+            }
+        })
     }
 
     /// Links this datacenter with that of a server, `host` or `host:port`, and returns the name of that datacenter.

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use http::{Request, Response, StatusCode};
 use http_body_util::{BodyExt as _, Limited};
 use hyper::body::Incoming;
@@ -57,37 +58,39 @@ struct Caller {
 
 impl Links {
     /// Serves other datacenters until stopped.
-    pub async fn serve(
+    pub fn serve(
         self,
         listener: Box<dyn Listener>,
         handlers: Vec<Arc<dyn LinkHandler>>,
         stop: CancellationToken,
-    ) {
-        let (port, clients) =
-            (Arc::new(Port { links: self, handlers, refusals: Refusals::default() }), ClientConnections::default());
-        while let Some(accepted) = stop.run_until_cancelled(listener.accept()).await {
-            let (stream, from) = match accepted {
-                Ok(accepted) => accepted,
-                Err(error) => {
-                    warn!(%error, "accepting a connection from another datacenter failed; retrying");
-                    tokio::time::sleep(Duration::from_millis(50)).await;
+    ) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let (port, clients) =
+                (Arc::new(Port { links: self, handlers, refusals: Refusals::default() }), ClientConnections::default());
+            while let Some(accepted) = stop.run_until_cancelled(listener.accept()).await {
+                let (stream, from) = match accepted {
+                    Ok(accepted) => accepted,
+                    Err(error) => {
+                        warn!(%error, "accepting a connection from another datacenter failed; retrying");
+                        tokio::time::sleep(Duration::from_millis(50)).await;
+                        continue;
+                    }
+                };
+                let (Some(place), Ok(descriptor)) =
+                    (clients.enter(from.ip(), PER_ADDRESS_MAX), Descriptor::take(Purpose::FromNode))
+                else {
+                    port.refusals.log(from.ip(), "connections", "too many connections to the port for links");
                     continue;
-                }
-            };
-            let (Some(place), Ok(descriptor)) =
-                (clients.enter(from.ip(), PER_ADDRESS_MAX), Descriptor::take(Purpose::FromNode))
-            else {
-                port.refusals.log(from.ip(), "connections", "too many connections to the port for links");
-                continue;
-            };
-            let port = port.clone();
-            tokio::spawn(stop.clone().run_until_cancelled_owned(async move {
-                let _held = (place, descriptor);
-                if let Err(error) = port.connection(stream, from.ip()).await {
-                    debug!(%error, %from, "a connection from another datacenter failed");
-                }
-            }));
-        }
+                };
+                let port = port.clone();
+                tokio::spawn(stop.clone().run_until_cancelled_owned(async move {
+                    let _held = (place, descriptor);
+                    if let Err(error) = port.connection(stream, from.ip()).await {
+                        debug!(%error, %from, "a connection from another datacenter failed");
+                    }
+                }));
+            }
+        })
     }
 }
 

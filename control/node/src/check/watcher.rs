@@ -16,6 +16,7 @@ use callboard_cluster::ttl_timers::sleep_until;
 use callboard_proto::definition::Probe;
 use callboard_proto::{Check, CheckDefinition, CheckStatus};
 use callboard_registry::{CheckChange, Command, Missing, Prune, Refusal, Registry, Topic};
+use futures_util::future::BoxFuture;
 use tokio::sync::mpsc;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tracing::{info, warn};
@@ -38,56 +39,63 @@ pub async fn watch(checks: Checks, stop: CancellationToken) {
 }
 
 /// As [`watch`], with the file in which a single server keeps the time of the last heartbeat, and the context of probes.
-pub async fn watch_with(checks: Checks, file: Option<PathBuf>, context: Context, stop: CancellationToken) {
-    let mut silence = file.as_deref().map(last_heartbeat::silence);
-    if let Some(file) = file {
-        let shared = checks.shared.clone();
-        let keep = async move { last_heartbeat::keep(file, &shared.cluster, &shared.renewed).await };
-        tokio::spawn(stop.clone().run_until_cancelled_owned(keep));
-    }
-    let (verdicts, found) = mpsc::channel(VERDICTS_MAX);
-    tokio::spawn(write_verdicts(checks.clone(), found));
-    let cluster = checks.shared.cluster.clone();
-    let mut watcher = Watcher {
-        checks,
-        seen: Arc::default(),
-        runners: HashMap::new(),
-        reaps: HashMap::new(),
-        aliases: HashSet::new(),
-        context,
-        verdicts,
-    };
-    // An alias check also depends on the instance that it follows, and on the permissions of its token.
-    let topics = [&[Topic::Checks, Topic::Services][..], &Topic::PERMISSIONS].concat();
-    let mut subscription = cluster.hub().subscribe(&topics);
-    let mut members = cluster.gossip().subscribe();
-    let mut leads = false;
-    let mut reaping = tokio::time::interval(watcher.checks.shared.settings.reap_interval);
-    reaping.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    watcher.apply_changes(&stop).await;
-    loop {
-        let next = watcher.next_due();
-        tokio::select! {
-            () = stop.cancelled() => return,
-            () = subscription.changed() => watcher.apply_changes(&stop).await,
-            () = watcher.checks.shared.sooner.notified() => {}
-            () = watcher.checks.shared.scripts.changed() => watcher.reassign(&stop),
-            () = sleep_until(next) => watcher.write_due(leads).await,
-            _ = reaping.tick() => watcher.reap().await,
-            now = cluster.leadership_change(leads) => {
-                let Some(now) = now else { return };
-                leads = now;
-                if leads {
-                    watcher.apply_changes(&stop).await;
-                    watcher.start_timers(silence.take().filter(|_| cluster.status().is_only_voter()).unwrap_or_default());
-                }
-            }
-            changed = members.changed() => match changed {
-                Ok(()) => watcher.reassign(&stop),
-                Err(_) => return,
-            },
+pub fn watch_with(
+    checks: Checks,
+    file: Option<PathBuf>,
+    context: Context,
+    stop: CancellationToken,
+) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let mut silence = file.as_deref().map(last_heartbeat::silence);
+        if let Some(file) = file {
+            let shared = checks.shared.clone();
+            let keep = async move { last_heartbeat::keep(file, &shared.cluster, &shared.renewed).await };
+            tokio::spawn(stop.clone().run_until_cancelled_owned(keep));
         }
-    }
+        let (verdicts, found) = mpsc::channel(VERDICTS_MAX);
+        tokio::spawn(write_verdicts(checks.clone(), found));
+        let cluster = checks.shared.cluster.clone();
+        let mut watcher = Watcher {
+            checks,
+            seen: Arc::default(),
+            runners: HashMap::new(),
+            reaps: HashMap::new(),
+            aliases: HashSet::new(),
+            context,
+            verdicts,
+        };
+        // An alias check also depends on the instance that it follows, and on the permissions of its token.
+        let topics = [&[Topic::Checks, Topic::Services][..], &Topic::PERMISSIONS].concat();
+        let mut subscription = cluster.hub().subscribe(&topics);
+        let mut members = cluster.gossip().subscribe();
+        let mut leads = false;
+        let mut reaping = tokio::time::interval(watcher.checks.shared.settings.reap_interval);
+        reaping.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        watcher.apply_changes(&stop).await;
+        loop {
+            let next = watcher.next_due();
+            tokio::select! {
+                () = stop.cancelled() => return,
+                () = subscription.changed() => watcher.apply_changes(&stop).await,
+                () = watcher.checks.shared.sooner.notified() => {}
+                () = watcher.checks.shared.scripts.changed() => watcher.reassign(&stop),
+                () = sleep_until(next) => watcher.write_due(leads).await,
+                _ = reaping.tick() => watcher.reap().await,
+                now = cluster.leadership_change(leads) => {
+                    let Some(now) = now else { return };
+                    leads = now;
+                    if leads {
+                        watcher.apply_changes(&stop).await;
+                        watcher.start_timers(silence.take().filter(|_| cluster.status().is_only_voter()).unwrap_or_default());
+                    }
+                }
+                changed = members.changed() => match changed {
+                    Ok(()) => watcher.reassign(&stop),
+                    Err(_) => return,
+                },
+            }
+        }
+    })
 }
 
 struct Watcher {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use tokio::net::{TcpListener, UdpSocket};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
@@ -25,22 +26,24 @@ const READERS_MAX: usize = 4;
 const DRAIN_MAX: Duration = Duration::from_secs(2);
 
 /// Serves queries until `stop` is cancelled, then gives open ones `DRAIN_MAX` to finish.
-pub async fn serve(
+pub fn serve(
     finder: Finder,
     options: DnsOptions,
     counters: Arc<DnsCounters>,
     udp: Vec<UdpSocket>,
     tcp: Vec<TcpListener>,
     stop: CancellationToken,
-) {
-    let remote = Some(Arc::new(Remote::new(finder.clone())));
-    let Finder { cluster, acl, .. } = finder;
-    let source = move || {
-        let registry = cluster.registry();
-        let access = acl.dns_access(&registry);
-        RegistryView { diverged: cluster.is_diverged(), ..RegistryView::new(registry, access, &acl) }
-    };
-    serve_from(Arc::new(source), remote, options, counters, udp, tcp, stop).await;
+) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let remote = Some(Arc::new(Remote::new(finder.clone())));
+        let Finder { cluster, acl, .. } = finder;
+        let source = move || {
+            let registry = cluster.registry();
+            let access = acl.dns_access(&registry);
+            RegistryView { diverged: cluster.is_diverged(), ..RegistryView::new(registry, access, &acl) }
+        };
+        serve_from(Arc::new(source), remote, options, counters, udp, tcp, stop).await;
+    })
 }
 
 /// Like [`serve`], with any source of registry states.

@@ -8,6 +8,7 @@ use callboard_cluster::acl::Acl;
 use callboard_proto::NodeName;
 use callboard_proto::acl::Fallback;
 use callboard_proto::api::event::UserEvent;
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, mpsc};
 use tokio_util::sync::CancellationToken;
@@ -134,28 +135,30 @@ impl Drop for RunningJob {
 }
 
 /// Runs announced jobs until `stop` is cancelled, then stops their programs.
-pub async fn listen(exec: Exec, mut calls: mpsc::Receiver<UserEvent>, stop: CancellationToken) {
-    // Also when access control is off.
-    if exec.acl.fallback() == Fallback::Allow {
-        warn!(
-            "remote execution is enabled (disable_remote_exec = false) and no ACL restricts it: any client of the HTTP \
+pub fn listen(exec: Exec, mut calls: mpsc::Receiver<UserEvent>, stop: CancellationToken) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        // Also when access control is off.
+        if exec.acl.fallback() == Fallback::Allow {
+            warn!(
+                "remote execution is enabled (disable_remote_exec = false) and no ACL restricts it: any client of the HTTP \
              API of any node can run commands on this host"
-        );
-    }
-    let jobs = TaskTracker::new();
-    loop {
-        let received = async {
-            match calls.recv().await {
-                Some(event) => exec.start_job(&event, &jobs, &stop).await,
-                // The channel is closed, but programs may still run.
-                None => stop.cancelled().await,
-            }
-        };
-        tokio::select! {
-            () = stop.cancelled() => break,
-            () = received => {}
+            );
         }
-    }
-    jobs.close();
-    jobs.wait().await;
+        let jobs = TaskTracker::new();
+        loop {
+            let received = async {
+                match calls.recv().await {
+                    Some(event) => exec.start_job(&event, &jobs, &stop).await,
+                    // The channel is closed, but programs may still run.
+                    None => stop.cancelled().await,
+                }
+            };
+            tokio::select! {
+                () = stop.cancelled() => break,
+                () = received => {}
+            }
+        }
+        jobs.close();
+        jobs.wait().await;
+    })
 }

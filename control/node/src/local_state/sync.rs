@@ -11,6 +11,7 @@ use callboard_cluster::Error;
 use callboard_proto::CheckId;
 use callboard_proto::api::query::Consistency;
 use callboard_registry::{Command, Registry, Topic};
+use futures_util::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, info, warn};
 
@@ -35,35 +36,37 @@ const REFUSED: (Duration, Duration) = (Duration::from_secs(5), Duration::from_se
 const REAP_DELAY: Duration = Duration::from_secs(5);
 
 /// Runs until `stop` is cancelled.
-pub async fn run(local: LocalState, stop: CancellationToken) {
-    let mut subscription = local.shared.cluster.hub().subscribe(&[Topic::Nodes, Topic::Services, Topic::Checks]);
-    let mut members = local.shared.cluster.gossip().subscribe();
-    let mut sync = Sync {
-        local: local.clone(),
-        current: false,
-        compared: None,
-        full: FullSync::new(Instant::now()),
-        refused: HashMap::new(),
-        kept: HashSet::new(),
-        reaps: HashMap::new(),
-    };
-    loop {
-        let mut pause = sync.round().await;
-        if !local.store_again().await {
-            pause = pause.min(STORE_RETRY);
-        }
-        let collect = COLLECT + COLLECT_PER_ENTRY.mul_f64(local.shared.entries.lock().len() as f64);
-        tokio::select! {
-            () = stop.cancelled() => {
-                local.store_again().await;
-                return;
+pub fn run(local: LocalState, stop: CancellationToken) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let mut subscription = local.shared.cluster.hub().subscribe(&[Topic::Nodes, Topic::Services, Topic::Checks]);
+        let mut members = local.shared.cluster.gossip().subscribe();
+        let mut sync = Sync {
+            local: local.clone(),
+            current: false,
+            compared: None,
+            full: FullSync::new(Instant::now()),
+            refused: HashMap::new(),
+            kept: HashSet::new(),
+            reaps: HashMap::new(),
+        };
+        loop {
+            let mut pause = sync.round().await;
+            if !local.store_again().await {
+                pause = pause.min(STORE_RETRY);
             }
-            () = local.shared.wake.notified() => {}
-            () = subscription.changed() => tokio::time::sleep(collect.min(pause)).await,
-            changed = members.changed() => if changed.is_err() { return },
-            () = tokio::time::sleep(pause) => {}
+            let collect = COLLECT + COLLECT_PER_ENTRY.mul_f64(local.shared.entries.lock().len() as f64);
+            tokio::select! {
+                () = stop.cancelled() => {
+                    local.store_again().await;
+                    return;
+                }
+                () = local.shared.wake.notified() => {}
+                () = subscription.changed() => tokio::time::sleep(collect.min(pause)).await,
+                changed = members.changed() => if changed.is_err() { return },
+                () = tokio::time::sleep(pause) => {}
+            }
         }
-    }
+    })
 }
 
 struct Sync {

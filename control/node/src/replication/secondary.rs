@@ -6,6 +6,7 @@ use callboard_cluster::links::whole_body;
 use callboard_proto::Index;
 use callboard_proto::api::query::Consistency;
 use callboard_registry::{Hidden, PrimaryRow, Replicate, Topic};
+use futures_util::future::BoxFuture;
 use http::Request;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -38,21 +39,23 @@ struct Plan {
 
 impl Replication {
     /// Replicates while this server leads a secondary, until stopped.
-    pub async fn run(self, stop: CancellationToken) {
-        let (mut links, mut rows) = (self.links.subscribe(), self.cluster.hub().subscribe(&[Topic::Primary]));
-        let rounds = async {
-            loop {
-                let leads = self.cluster.is_leader();
-                let pause = self.round(leads).await;
-                tokio::select! {
-                    () = tokio::time::sleep(pause.unwrap_or_default()), if pause.is_some() => {}
-                    _ = links.changed() => {}
-                    () = rows.changed(), if pause.is_none() || self.status().failure.is_some() => {}
-                    Some(_) = self.cluster.leadership_change(leads) => {}
+    pub fn run(self, stop: CancellationToken) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let (mut links, mut rows) = (self.links.subscribe(), self.cluster.hub().subscribe(&[Topic::Primary]));
+            let rounds = async {
+                loop {
+                    let leads = self.cluster.is_leader();
+                    let pause = self.round(leads).await;
+                    tokio::select! {
+                        () = tokio::time::sleep(pause.unwrap_or_default()), if pause.is_some() => {}
+                        _ = links.changed() => {}
+                        () = rows.changed(), if pause.is_none() || self.status().failure.is_some() => {}
+                        Some(_) = self.cluster.leadership_change(leads) => {}
+                    }
                 }
-            }
-        };
-        stop.run_until_cancelled(Box::pin(rounds)).await;
+            };
+            stop.run_until_cancelled(Box::pin(rounds)).await;
+        })
     }
 
     /// Returns the time until the next round; none at the primary.

@@ -19,7 +19,8 @@ pub const REPLICATION_COMMANDS: u32 = 4;
 /// The number of the newest commands that this release reads.
 pub const NEWEST_COMMANDS: u32 = REPLICATION_COMMANDS;
 /// The releases that added the commands, in the order of their numbers. Each number needs a name of its own: a member skips
-/// an entry that it cannot read if it knows the name. Release 0.3.1 reads all four; stored logs fix the first two names.
+/// an entry that it cannot read if it knows the name. A new name is the version of the workspace, raised in the same
+/// change. Stored logs fix the first four names, although release 0.3.1 reads all of them.
 const RELEASES: [&[u8]; NEWEST_COMMANDS as usize] = [b"\x050.4.0", b"\x050.5.0", b"\x050.3.1", b"\x090.3.1+wan"];
 
 /// The first bytes of an entry: its format, after the mark and the release's name if not every release can read it.
@@ -79,5 +80,17 @@ mod tests {
         assert_eq!(known_entry(&beginning, mark), [format]);
         let later = b"mark\0\x059.1.0\x03";
         assert_eq!(known_entry(later, mark), later);
+    }
+
+    /// An older node tells its operator to install the named release or a later one.
+    #[test]
+    fn no_entry_names_a_release_after_this_one() {
+        let numbers = |version: &str| -> Vec<u32> {
+            version.split(['.', '+', '-']).take(3).map(|n| n.parse().unwrap()).collect()
+        };
+        for release in RELEASES {
+            let name = str::from_utf8(&release[1..]).unwrap();
+            assert!(numbers(name) <= numbers(env!("CARGO_PKG_VERSION")), "raise the version to {name}");
+        }
     }
 }
