@@ -96,7 +96,7 @@ class Registry:
 
     def __init__(self, processes, binary):
         flags = ["-dev", "-bind", "127.0.0.1", "-client", "127.0.0.1", "-http-port", "0", "-dns-port", "0",
-                 "-server-port", "0", "-serf-lan-port", "0"]
+                 "-server-port", "0", "-serf-lan-port", "0", "-serf-wan-port", "-1", "-grpc-port", "-1"]
         process = processes.start(1, binary, "agent", *flags, output=subprocess.PIPE)
         self.address = "http://" + json.loads(process.stdout.readline())["http"]
 

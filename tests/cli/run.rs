@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use callboard_tests::binaries;
 use callboard_tests::node::{Node, addresses};
+use callboard_tests::port::FREE_NODE_PORTS;
 use callboard_tests::process::Process;
 
 /// The result of a command.
@@ -51,7 +52,7 @@ pub(crate) const LONG: Duration = Duration::from_secs(30);
 pub(crate) fn agent(folder: &Path, name: &str, flags: &[&str]) -> (Process, String) {
     let mut command = Command::new(binaries::control());
     command.args(["agent", "-bind", "127.0.0.1", "-client", "127.0.0.1", "-node", name, "-data-dir"]).arg(folder);
-    command.args(["-http-port", "0", "-dns-port", "-1", "-server-port", "0", "-serf-lan-port", "0"]).args(flags);
+    command.args(["-http-port", "0", "-dns-port", "-1"]).args(FREE_NODE_PORTS).args(flags);
     let process = Process::start(&mut command);
     let address = addresses(&process).http.to_string();
     (process, address)

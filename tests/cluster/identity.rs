@@ -5,6 +5,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use callboard_tests::member::{LONG, Member, bootstrapped, text, wait_for_leader};
+use callboard_tests::port::FREE_NODE_PORTS;
 use callboard_tests::process::Process;
 use callboard_tests::{binaries, wait};
 use serde_json::{Value, json};
@@ -122,7 +123,7 @@ fn copy_folder(from: &Path, to: &Path) {
 fn refused_start(name: &str, data: &Path, flags: &[&str]) -> String {
     let mut command = Command::new(binaries::control());
     command.args(["agent", "-node", name, "-bind", "127.0.0.1", "-http-port", "0", "-dns-port", "-1"]);
-    command.args(["-server-port", "0", "-serf-lan-port", "0", "-data-dir"]).arg(data).args(flags);
+    command.args(FREE_NODE_PORTS).args(["-data-dir"]).arg(data).args(flags);
     let mut process = Process::start(&mut command);
     let status = process.wait(LONG);
     assert!(!status.success(), "{}", process.stderr());

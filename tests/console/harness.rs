@@ -7,9 +7,9 @@ use std::process::Command;
 use std::time::Duration;
 
 use callboard_tests::binaries::workspace;
-use callboard_tests::needs;
 use callboard_tests::node::Node;
 use callboard_tests::process::Process;
+use callboard_tests::{needs, tools};
 
 /// How long a script may take between two requests to this harness; generous, because other builds may use the machine.
 const SCRIPT_MAX: Duration = Duration::from_secs(180);
@@ -37,7 +37,7 @@ pub(crate) fn command(script: &str, node: SocketAddr) -> Command {
     needs::program("chromium");
     let mut command = Command::new(needs::program("node"));
     command.arg(workspace().join("tests/console").join(script)).arg(format!("http://{node}"));
-    command.env("CALLBOARD_NPM_MODULES", needs::npm_modules());
+    command.env("CALLBOARD_NPM_MODULES", tools::NPM.file("node_modules"));
     command
 }
 
@@ -68,9 +68,8 @@ pub(crate) fn converse(command: &mut Command, mut answer: impl FnMut(&[&str]) ->
 #[ignore = "needs Node.js: cargo verify"]
 fn the_declared_types_hold() {
     let program = needs::program("node");
-    let modules = needs::npm_modules();
+    let modules = tools::NPM.file("node_modules");
     let compiler = modules.join("typescript/bin/tsc");
-    assert!(compiler.is_file(), "{} is missing; `cargo verify install` installs it", compiler.display());
     let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let project = folder.path().join("tsconfig.json");
     std::fs::write(&project, settings(&modules).to_string()).expect("writing the settings succeeds");

@@ -137,8 +137,8 @@ fn sidecar_pair_calls_both_ways() {
 /// The demo of the README, shortened. It starts its own control node and checks its own result.
 #[test]
 fn demo_shows_traffic_leaving_and_returning_without_a_failed_call() {
-    let mut command = Command::new(binaries::example("demo"));
-    // Without `CARGO` it uses the programs in its own directory, which are already built.
+    let mut command = Command::new(binaries::example("examples/demo"));
+    // Without `CARGO` it uses the programs that are already built.
     command.args(["--for", "20s"]).env_remove("CARGO");
     let mut process = Process::start(&mut command);
     let status = process.wait(LIMIT);

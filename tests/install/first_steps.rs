@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use callboard_tests::namespace::Namespace;
-use callboard_tests::{binaries, consul, needs, wait};
+use callboard_tests::{binaries, consul, needs, tools, wait};
 
 use crate::pages::page::Page;
 use crate::pages::run::shows;
@@ -75,7 +75,7 @@ fn the_first_page_of_the_sidecar_works_when_pasted() {
 fn the_first_page_of_the_sidecar_works_with_consul() {
     let page = page();
     let (before, rest) = page.split_once("callboard agent -dev").expect("the page starts a control node");
-    let agent = format!("'{}' {} -log-level=warn", needs::consul().display(), consul::ARGUMENTS.join(" "));
+    let agent = format!("'{}' {} -log-level=warn", tools::CONSUL.program().display(), consul::ARGUMENTS.join(" "));
     let sections =
         rest.split_inclusive("\n## ").filter(|section| !section.starts_with("Connect two services with mutual TLS"));
     paste("steps-consul", &format!("{before}{agent}{}", sections.collect::<String>()), 2);

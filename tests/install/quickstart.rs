@@ -1,5 +1,5 @@
 //! New projects outside the repository, made from the page of the SDK's crate alone: its dependency lines and its program,
-//! with the packaged crates, and with the repository as a git dependency.
+//! beside a clone, with the repository as a git dependency, and with the packaged crates.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -12,6 +12,8 @@ use callboard_tests::process::{Process, succeed};
 
 /// The packages that the project needs, with the directory of each.
 const PACKAGES: [&str; 2] = ["callboard-proto", "callboard"];
+/// How the page names the SDK.
+const PATH: &str = r#"path = "../callboard/sdk""#;
 const LIMIT: Duration = Duration::from_secs(60);
 
 fn cargo(folder: &Path) -> Command {
@@ -45,55 +47,59 @@ fn block<'a>(page: &'a str, language: &str) -> &'a str {
     code.split_once("```").expect("a block ends").0
 }
 
-/// Writes a project with the dependencies and the program of a page. `more` is added to the manifest.
-fn project(folder: &Path, name: &str, page: &str, dependencies: &str, more: &str) -> PathBuf {
+/// Builds a project from the page, and returns its program. `source` replaces [`PATH`], and `more` is added to the manifest.
+fn build(folder: &Path, name: &str, source: &str, more: &str) -> PathBuf {
+    let page = std::fs::read_to_string(workspace().join("sdk/README.md")).expect("the SDK has a page");
+    let (before, after) = block(&page, "toml").split_once(PATH).expect("the page names the SDK by its path");
     let project = folder.join("project");
     std::fs::create_dir_all(project.join("src")).expect("creating a directory succeeds");
     let package = format!("[package]\nname = \"{name}\"\nversion = \"0.1.0\"\nedition = \"2024\"\n");
-    let manifest = format!("{package}\n{dependencies}\n{more}");
+    let manifest = format!("{package}\n{before}{source}{after}\n{more}");
     std::fs::write(project.join("Cargo.toml"), manifest).expect("writing succeeds");
-    std::fs::write(project.join("src/main.rs"), block(page, "rust")).expect("writing succeeds");
-    project
-}
-
-#[test]
-#[ignore = "downloads and compiles crates: cargo verify"]
-fn the_repository_is_a_git_dependency() {
-    let is_repository = Command::new("git").current_dir(workspace()).args(["rev-parse", "--verify", "HEAD"]).output();
-    if !is_repository.is_ok_and(|output| output.status.success()) {
-        callboard_tests::needs::unavailable("a git repository");
-    }
-    let folder = tempfile::tempdir().expect("creating a directory succeeds");
-    let page = std::fs::read_to_string(workspace().join("sdk/README.md")).expect("the SDK has a page");
-    let git = format!("git = \"file://{}\"", workspace().display());
-    let dependencies =
-        block(&page, "toml").replace("callboard = { version = \"0.3\"", &format!("callboard = {{ {git}"));
-    assert!(dependencies.contains(&git), "{dependencies}");
-    let project = project(folder.path(), "from-git", &page, &dependencies, "");
-    // The same program runs with the packages, and shares their dependencies.
+    std::fs::write(project.join("src/main.rs"), block(&page, "rust")).expect("writing succeeds");
+    // The projects share their dependencies.
     let built = workspace().join("target/quickstart/build");
-    succeed(cargo(&project).args(["build", "--quiet", "--target-dir"]).arg(built));
+    succeed(
+        cargo(&project).args(["build", "--quiet", "--config", "profile.dev.debug=false", "--target-dir"]).arg(&built),
+    );
+    built.join("debug").join(name)
 }
 
 #[test]
 #[ignore = "downloads and compiles crates: cargo verify"]
 fn the_program_of_the_crate_page_runs_when_pasted() {
     let folder = tempfile::tempdir().expect("creating a directory succeeds");
-    let packages = packages(folder.path());
-    // The page that the package contains, not that of the repository.
-    let page = std::fs::read_to_string(packages[1].1.join("README.md")).expect("the package has a page");
-    // Instead of the versions on crates.io.
+    std::os::unix::fs::symlink(workspace(), folder.path().join("callboard")).expect("creating a link succeeds");
+    greets(&build(folder.path(), "from-path", PATH, ""));
+}
+
+#[test]
+#[ignore = "downloads and compiles crates: cargo verify long quickstart"]
+fn long_the_repository_is_a_git_dependency() {
+    let is_repository = Command::new("git").current_dir(workspace()).args(["rev-parse", "--verify", "HEAD"]).output();
+    if !is_repository.is_ok_and(|output| output.status.success()) {
+        callboard_tests::needs::unavailable("a git repository");
+    }
+    let folder = tempfile::tempdir().expect("creating a directory succeeds");
+    greets(&build(folder.path(), "from-git", &format!("git = \"file://{}\"", workspace().display()), ""));
+}
+
+#[test]
+#[ignore = "downloads and compiles crates: cargo verify long quickstart"]
+fn long_the_packaged_crates_are_complete() {
+    let folder = tempfile::tempdir().expect("creating a directory succeeds");
     let mut patch = "[patch.crates-io]\n".to_owned();
-    for (name, path) in &packages {
+    for (name, path) in packages(folder.path()) {
         patch.push_str(&format!("{name} = {{ path = {path:?} }}\n"));
     }
-    let project = project(folder.path(), "hello", &page, block(&page, "toml"), &patch);
-    let built = workspace().join("target/quickstart/build");
-    succeed(cargo(&project).args(["build", "--quiet", "--target-dir"]).arg(&built));
+    greets(&build(folder.path(), "from-packages", &format!("version = {:?}", env!("CARGO_PKG_VERSION")), &patch));
+}
 
+/// Runs two instances of the page's program.
+fn greets(program: &Path) {
     let node = Node::dev();
     let start = || {
-        let mut program = Command::new(built.join("debug/hello"));
+        let mut program = Command::new(program);
         Process::start(program.env("CONSUL_HTTP_ADDR", node.http.address.to_string()))
     };
     let greetings = |process: &Process| (0..4).map(|_| process.line(LIMIT)).collect::<Vec<_>>();

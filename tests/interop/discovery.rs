@@ -65,8 +65,8 @@ fn prometheus_discovers_scrapes_and_drops_instances() {
 }
 
 #[test]
-#[ignore = "needs victoria-metrics: cargo verify"]
-fn victoria_metrics_discovers_scrapes_and_drops_instances() {
+#[ignore = "needs victoria-metrics: cargo verify long clients"]
+fn long_victoria_metrics_discovers_scrapes_and_drops_instances() {
     let program = needs::program("victoria-metrics");
     let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let services = Services::start("VictoriaMetrics", folder.path());

@@ -6,9 +6,9 @@ use std::process::Command;
 use std::time::Duration;
 
 use callboard_tests::datacenter::WanServer;
-use callboard_tests::needs;
 use callboard_tests::node::{MANAGEMENT, Node};
 use callboard_tests::process::Process;
+use callboard_tests::tools;
 use callboard_tests::wait;
 use rustix::process::Signal;
 use serde_json::json;
@@ -23,7 +23,7 @@ const STEP: Duration = Duration::from_secs(40);
 #[test]
 #[ignore = "needs Go: cargo verify"]
 fn the_go_client_registers_locks_configures_and_watches() {
-    let program = needs::go("callboard-interop-go");
+    let program = tools::GO_CLIENTS.file("bin/interop");
     let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let node = node_for("Go client", folder.path());
     let mut command = Command::new(program);
@@ -55,7 +55,7 @@ fn the_go_client_registers_locks_configures_and_watches() {
 #[test]
 #[ignore = "needs Go: cargo verify"]
 fn the_go_client_calls_another_datacenter() {
-    let mut command = Command::new(needs::go("callboard-interop-go"));
+    let mut command = Command::new(tools::GO_CLIENTS.file("bin/interop"));
     let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let [near, far] = ["dc1", "dc2"].map(|name| WanServer::alone(name, folder.path(), &json!({})));
     near.link(&far);
@@ -68,7 +68,7 @@ fn the_go_client_calls_another_datacenter() {
 #[test]
 #[ignore = "needs Go: cargo verify"]
 fn terraform_reads_each_resource_as_it_was_written() {
-    let program = needs::go("callboard-interop-go");
+    let program = tools::GO_CLIENTS.file("bin/interop");
     let tokens = format!("tokens {{ initial_management = \"{MANAGEMENT}\" }}");
     let node = Node::dev_with(&["-hcl", &format!("acl {{ enabled = true default_policy = \"deny\" {tokens} }}")]);
     let mut command = Command::new(program);
@@ -87,9 +87,9 @@ fn terraform_reads_each_resource_as_it_was_written() {
 }
 
 #[test]
-#[ignore = "needs Go: cargo verify"]
-fn consul_template_renders_all_functions() {
-    let program = needs::go("consul-template");
+#[ignore = "needs Go: cargo verify long clients"]
+fn long_consul_template_renders_all_functions() {
+    let program = tools::CONSUL_TEMPLATE.program();
     let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let node = node_for("consul-template", folder.path());
     let put = |key: &str, value: &str| drop(node.http.put(&format!("/v1/kv/template/{key}"), value).ok());

@@ -11,9 +11,9 @@ use callboard::catalog::Snapshot;
 use callboard::endpoint::Endpoint;
 use callboard_tests::backend::Backend;
 use callboard_tests::http::{Connection, Http};
-use callboard_tests::needs;
 use callboard_tests::process::Process;
 use callboard_tests::wait;
+use callboard_tests::{needs, tools};
 use serde_json::{Value, json};
 
 use crate::page::{Client, version_of};
@@ -96,7 +96,7 @@ fn nginx_and_the_sdk_select_the_same_server_for_a_key() {
 #[test]
 #[ignore = "needs Envoy: cargo verify"]
 fn envoy_and_the_sdk_select_the_same_server_for_a_key() {
-    let program = needs::envoy();
+    let program = tools::ENVOY.program();
     let caches = Caches::start();
     let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let port = free_port();

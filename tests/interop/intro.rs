@@ -9,6 +9,7 @@ use callboard_tests::dns::{RecordType, ResponseCode};
 use callboard_tests::needs;
 use callboard_tests::node::Node;
 use callboard_tests::process::Process;
+use callboard_tests::tools::{PY_CONSUL, PYTHON_CONSUL, Tool};
 use callboard_tests::wait;
 
 use crate::guarded::{TOKEN, node_for};
@@ -21,17 +22,17 @@ const STEP: Duration = Duration::from_secs(20);
 #[test]
 #[ignore = "needs Python packages and Redis: cargo verify"]
 fn the_introduction_runs_with_python_consul() {
-    introduction("python-consul");
+    introduction(PYTHON_CONSUL);
 }
 
 #[test]
 #[ignore = "needs Python packages and Redis: cargo verify"]
 fn the_introduction_runs_with_py_consul() {
-    introduction("py-consul");
+    introduction(PY_CONSUL);
 }
 
-fn introduction(package: &str) {
-    let python = needs::python(package);
+fn introduction(tool: Tool) {
+    let (python, package) = (tool.python(), tool.name);
     let redis_server = needs::program("redis-server");
     let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     // python-consul lists the services of the agent without its token.

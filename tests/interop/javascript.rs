@@ -6,9 +6,9 @@ use std::process::Command;
 use std::time::Duration;
 
 use callboard_tests::description;
-use callboard_tests::needs;
 use callboard_tests::node::Node;
 use callboard_tests::process::Process;
+use callboard_tests::{needs, tools};
 use serde_json::{Value, json};
 
 use crate::file;
@@ -48,7 +48,7 @@ fn every_method_of_node_consul_is_compatible() {
 
 /// Returns the version of the package.
 fn version() -> String {
-    let path = needs::npm_modules().join("consul/package.json");
+    let path = tools::NPM.file("node_modules").join("consul/package.json");
     let text = std::fs::read_to_string(path).expect("reading package.json succeeds");
     let package: Value = serde_json::from_str(&text).expect("package.json is valid");
     package["version"].as_str().expect("package.json contains the version").to_owned()
@@ -56,7 +56,7 @@ fn version() -> String {
 
 /// Runs a script with the package, prints its figures, and returns its output.
 fn run(script: &str, arguments: &[&str]) -> String {
-    let (program, modules) = (needs::program("node"), needs::npm_modules());
+    let (program, modules) = (needs::program("node"), tools::NPM.file("node_modules"));
     let mut command = Command::new(program);
     command.arg(file(script)).arg(modules).args(arguments);
     let mut process = Process::start(&mut command);

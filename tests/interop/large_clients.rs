@@ -1,38 +1,20 @@
-//! Clients that take minutes to install or to run. They install themselves into `.cache`.
+//! Clients that take minutes to install or to run.
 #![allow(clippy::print_stdout, reason = "the suite prints figures")]
 
-use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
-use callboard_tests::binaries;
 use callboard_tests::node::{MANAGEMENT, Node};
 use callboard_tests::process::Process;
+use callboard_tests::{binaries, tools};
 use serde_json::json;
 
 use crate::guarded::restarted;
-use crate::page::Client;
+use crate::page::{Client, version_of};
 use crate::{file, free_port};
 
 const LIMIT: Duration = Duration::from_secs(180);
-const ANSIBLE: &str = "12.3.0";
 const PY_CONSUL: &str = "1.8.0";
-
-/// The directory into which a client is installed.
-fn cache(name: &str) -> PathBuf {
-    binaries::workspace().join(".cache").join(name)
-}
-
-/// The programs of a Python environment with these packages.
-fn python_with(name: &str, packages: &[&str]) -> PathBuf {
-    let folder = cache(name);
-    if !folder.join("bin/pip").exists() {
-        succeed(Command::new("python3").args(["-m", "venv"]).arg(&folder));
-    }
-    let install = ["-m", "pip", "install", "--quiet", "--no-compile"];
-    succeed(Command::new(folder.join("bin/python")).args(install).args(packages));
-    folder.join("bin")
-}
 
 #[track_caller]
 fn succeed(command: &mut Command) -> String {
@@ -43,18 +25,17 @@ fn succeed(command: &mut Command) -> String {
 }
 
 #[test]
-#[ignore = "installs a large client: cargo verify long clients"]
+#[ignore = "needs a large client: cargo verify long clients"]
 fn long_ansible_creates_changes_and_removes_everything() {
-    // The module `consul` extends a class that py-consul 1.8 does not have.
-    let programs = python_with("ansible", &["py-consul==1.2.4", &format!("ansible=={ANSIBLE}")]);
+    let python = tools::ANSIBLE.python();
     let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let node = Node::guarded(folder.path(), json!({"default_policy": "deny"}));
     let key = succeed(Command::new("sh").args(["-c", "openssl genrsa 2048 | openssl rsa -pubout"]));
     let agent = json!({"host": "127.0.0.1", "port": node.http.address.port(), "token": MANAGEMENT});
-    let mut play = Command::new(programs.join("python"));
+    let mut play = Command::new(&python);
     play.args(["-m", "ansible", "playbook", "-e", &json!({"agent": agent, "public_key": key}).to_string()]);
     let said = succeed(play.arg(file("ansible.yml")).env("ANSIBLE_HOME", folder.path()).env("LC_ALL", "C.UTF-8"));
-    let mut client = Client::new("Ansible, community.general").version(ANSIBLE);
+    let mut client = Client::new("Ansible, community.general").version(&version_of(&python, "ansible"));
     for task in said.lines().filter_map(|line| line.strip_prefix("TASK [")?.split(']').next()) {
         client.did(task);
     }
@@ -62,11 +43,10 @@ fn long_ansible_creates_changes_and_removes_everything() {
 }
 
 #[test]
-#[ignore = "installs a large client: cargo verify long clients"]
+#[ignore = "needs a large client: cargo verify long clients"]
 fn long_the_suite_of_py_consul_passes() {
-    let programs = python_with("py-consul-suite", &["aiohttp", "pytest", "pytest-asyncio", "requests"]);
     let (python, folder) =
-        (programs.join("python"), tempfile::tempdir().expect("creating a temporary directory succeeds"));
+        (tools::PYTEST.python(), tempfile::tempdir().expect("creating a temporary directory succeeds"));
     let download = ["-m", "pip", "download", "--no-deps", "--no-binary=py-consul", &format!("py-consul=={PY_CONSUL}")];
     succeed(Command::new(&python).args(download).current_dir(&folder));
     let archive = format!("py_consul-{PY_CONSUL}.tar.gz");
@@ -81,11 +61,9 @@ fn long_the_suite_of_py_consul_passes() {
 }
 
 #[test]
-#[ignore = "installs a large client: cargo verify long clients"]
+#[ignore = "needs a large client: cargo verify long clients"]
 fn long_the_java_client_works_over_tls_and_through_an_outage() {
-    let libraries = cache("java-consul-client");
-    let fetch = ["-q", "-B", "dependency:copy-dependencies", &format!("-DoutputDirectory={}", libraries.display())];
-    succeed(Command::new("mvn").args(fetch).current_dir(file("java_client")));
+    let libraries = tools::JAVA_CONSUL.file("*");
     let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     for line in ["tls ca create", "tls cert create -server"] {
         succeed(Command::new(binaries::control()).args(line.split(' ')).current_dir(&folder));
@@ -98,7 +76,7 @@ fn long_the_java_client_works_over_tls_and_through_an_outage() {
     });
     let node = Node::durable_with(&path("data"), &["-hcl", &settings.to_string()]);
     let mut java = Command::new("java");
-    java.arg("-cp").arg(libraries.join("*")).arg(file("java_client/Uses.java"));
+    java.arg("-cp").arg(libraries).arg(file("java_client/Uses.java"));
     java.arg(format!("https://127.0.0.1:{}", node.https_port())).arg(path("consul-agent-ca.pem")).arg(MANAGEMENT);
     let mut process = Process::start(&mut java);
     let mut client = Client::new("consul-client, Java").version("1.5.3");

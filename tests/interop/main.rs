@@ -1,7 +1,7 @@
 //! Clients and tools of other projects against control nodes.
 //!
-//! `cargo verify install` installs them, and `cargo verify interop` runs the tests. Each test writes
-//! a section of `control/docs/conformance/clients.md`.
+//! `cargo verify install` installs them, and `cargo verify interop` runs the tests; `cargo verify long clients` does both for
+//! the peripheral ones. Each test writes a section of `control/docs/conformance/clients.md`.
 
 mod differential;
 mod discovery;

@@ -9,9 +9,10 @@ use std::time::Duration;
 use callboard_tests::binaries;
 use callboard_tests::description;
 use callboard_tests::http::Http;
-use callboard_tests::needs;
 use callboard_tests::node::{Node, addresses};
+use callboard_tests::port::FREE_NODE_PORTS;
 use callboard_tests::process::Process;
+use callboard_tests::tools::{PY_CONSUL, PYTHON_CONSUL, Tool};
 use serde_json::{Value, json};
 
 use crate::file;
@@ -24,7 +25,7 @@ const SCRIPT_MAX: Duration = Duration::from_secs(120);
 #[ignore = "needs Python packages: cargo verify"]
 fn every_method_of_python_consul_is_compatible() {
     let node = Node::dev_with(&["-enable-script-checks"]);
-    every_method("python-consul", "python_consul.py", &json!({"http": node.http.address.port()}));
+    every_method(PYTHON_CONSUL, "python_consul.py", &json!({"http": node.http.address.port()}));
 }
 
 #[test]
@@ -36,7 +37,7 @@ fn every_method_of_py_consul_is_compatible() {
     let guest = Guest::start(folder.path());
     let settings = json!({"http": node.http.address.port(), "acl": guarded.http.address.port(), "token": TOKEN,
         "joined": guest.gossip, "joined_pid": guest.process.pid()});
-    every_method("py-consul", "py_consul.py", &settings);
+    every_method(PY_CONSUL, "py_consul.py", &settings);
 }
 
 /// The management token of [`guarded`].
@@ -62,16 +63,16 @@ impl Guest {
     pub(crate) fn start(folder: &Path) -> Self {
         let mut command = Command::new(binaries::control());
         command.args(["agent", "-node", "n2", "-bind", "127.0.0.1", "-client", "127.0.0.1", "-dns-port", "-1"]);
-        command.args(["-http-port", "0", "-server-port", "0", "-serf-lan-port", "0"]);
+        command.args(["-http-port", "0"]).args(FREE_NODE_PORTS);
         let process = Process::start(command.arg("-data-dir").arg(folder.join("n2")));
         let own = Http::new(addresses(&process).http).get("/v1/agent/self").ok().json();
         Self { process, gossip: format!("127.0.0.1:{}", own["Member"]["Port"]) }
     }
 }
 
-/// Runs a script with the Python environment of `package`, prints its figures, and writes the section of the page.
-fn every_method(package: &str, script: &str, settings: &Value) {
-    let python = needs::python(package);
+/// Runs a script with the Python environment of a client, prints its figures, and writes the section of the page.
+fn every_method(tool: Tool, script: &str, settings: &Value) {
+    let (python, package) = (tool.python(), tool.name);
     // Read before the script runs, because its last case stops the node.
     let port =
         settings["http"].as_u64().and_then(|port| u16::try_from(port).ok()).expect("the settings contain a port");

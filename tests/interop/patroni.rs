@@ -9,9 +9,9 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use callboard_tests::http::Http;
-use callboard_tests::needs;
-use callboard_tests::process::Process;
+use callboard_tests::process::{Process, succeed};
 use callboard_tests::wait;
+use callboard_tests::{needs, tools};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
@@ -28,14 +28,17 @@ const FAILOVER_MAX: Duration = Duration::from_secs(90);
 const LEADER: &str = "/v1/kv/service/batman/leader";
 
 #[test]
-#[ignore = "needs Python packages and PostgreSQL: cargo verify"]
-fn patroni_fails_over_when_its_leader_is_killed() {
-    let python = needs::python("patroni");
+#[ignore = "needs Python packages and PostgreSQL: cargo verify long clients"]
+fn long_patroni_fails_over_when_its_leader_is_killed() {
+    let environment = tools::PATRONI.file(".");
     let programs = needs::postgres();
     let home = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let node = node_for("Patroni", &home.path().join("node"));
     let user = User::of_postgres();
     std::fs::set_permissions(home.path(), PermissionsExt::from_mode(0o755)).expect("setting the mode succeeds");
+    // That user may have no access to the cache directory of this one.
+    succeed(Command::new("cp").arg("-a").arg(environment).arg(home.path().join("python")));
+    let python = home.path().join("python/bin/python");
     let mut members: Vec<Member> = (1..=3)
         .map(|number| Member::start(&format!("p{number}"), home.path(), &user, &python, &programs, node.http))
         .collect();

@@ -32,8 +32,8 @@ fn output(command: &mut Command) -> Result<String, String> {
 }
 
 #[test]
-#[ignore = "needs PostgreSQL: cargo verify"]
-fn psql_reaches_a_database_on_a_unix_socket() {
+#[ignore = "needs PostgreSQL: cargo verify long clients"]
+fn long_psql_reaches_a_database_on_a_unix_socket() {
     let programs = needs::postgres();
     let home = tempfile::tempdir().expect("creating a temporary directory succeeds");
     std::fs::set_permissions(home.path(), PermissionsExt::from_mode(0o755)).expect("setting the mode succeeds");

@@ -7,7 +7,7 @@ use callboard::balance::Policy;
 use callboard::tonic::Channel;
 use callboard_tests::node::Node;
 use callboard_tests::process::Process;
-use callboard_tests::{binaries, needs};
+use callboard_tests::{binaries, tools};
 use http_body_util::BodyExt;
 use serde_json::json;
 use tower::ServiceExt;
@@ -16,10 +16,10 @@ use tower::ServiceExt;
 const SILENCE_SECONDS: &str = "1300";
 
 #[tokio::test]
-#[ignore = "takes 22 minutes: cargo verify long clients"]
+#[ignore = "takes 22 minutes: cargo verify long silence"]
 async fn long_silence_does_not_end_a_stream() {
     let script = binaries::workspace().join("tests/interop/quiet_stream.py");
-    let server = Process::start(Command::new(needs::python("requests")).arg(script).arg(SILENCE_SECONDS));
+    let server = Process::start(Command::new(tools::PYTHON_CLIENTS.python()).arg(script).arg(SILENCE_SECONDS));
     let node = Node::dev();
     let register = |name: &str, port: &str| {
         let port: u16 = port.trim().parse().unwrap();

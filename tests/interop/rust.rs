@@ -4,8 +4,8 @@
 use std::process::Command;
 use std::time::Duration;
 
-use callboard_tests::needs;
 use callboard_tests::process::Process;
+use callboard_tests::tools;
 
 use crate::file;
 use crate::guarded::{TOKEN, node_for};
@@ -14,9 +14,9 @@ use crate::page::Client;
 const STEP: Duration = Duration::from_secs(40);
 
 #[test]
-#[ignore = "needs the crate rs-consul: cargo verify"]
-fn rs_consul_uses_keys_locks_registration_and_watches() {
-    let program = needs::rs_consul();
+#[ignore = "needs the crate rs-consul: cargo verify long clients"]
+fn long_rs_consul_uses_keys_locks_registration_and_watches() {
+    let program = tools::RS_CONSUL.file("bin/callboard-interop-rs-consul");
     let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let node = node_for("rs-consul", folder.path());
     let mut command = Command::new(program);

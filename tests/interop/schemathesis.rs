@@ -14,7 +14,7 @@ use callboard_tests::description;
 use callboard_tests::namespace::Namespace;
 use callboard_tests::node::{self, MANAGEMENT, Node};
 use callboard_tests::process::Process;
-use callboard_tests::{binaries, length, needs};
+use callboard_tests::{binaries, length, tools};
 use serde_json::Value;
 
 use crate::file;
@@ -37,20 +37,20 @@ const LEFT_OUT: [(&str, &str); 9] = [
 const DURATION_DEFAULT: Duration = Duration::from_secs(60);
 
 #[test]
-#[ignore = "needs root and Schemathesis: cargo verify"]
-fn every_response_conforms_to_the_description() {
+#[ignore = "needs root and Schemathesis: cargo verify long clients"]
+fn long_every_response_conforms_to_the_description() {
     tried(None);
 }
 
 #[test]
-#[ignore = "needs root and Schemathesis: cargo verify"]
-fn with_acls_every_response_conforms_to_the_description() {
+#[ignore = "needs root and Schemathesis: cargo verify long clients"]
+fn long_with_acls_every_response_conforms_to_the_description() {
     tried(Some(MANAGEMENT));
 }
 
 /// Tests a node, with ACLs if there is a management token: most requests send it, some send none or an invalid one.
 fn tried(token: Option<&str>) {
-    let python = needs::python("schemathesis");
+    let python = tools::SCHEMATHESIS.python();
     let length =
         length::from_env("CALLBOARD_SCHEMATHESIS", DURATION_DEFAULT).unwrap_or_else(|error| panic!("{error}")) / 2;
     let seed = callboard_tests::seed::seed();

@@ -4,8 +4,8 @@
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use callboard_tests::needs;
 use callboard_tests::process::Process;
+use callboard_tests::{needs, tools};
 
 use crate::file;
 use crate::guarded::{TOKEN, node_for, restarted};
@@ -19,9 +19,9 @@ const ANSWER_MAX: Duration = Duration::from_secs(20);
 const REFRESH_MAX: Duration = Duration::from_secs(30);
 
 #[test]
-#[ignore = "needs Java: cargo verify"]
-fn spring_refreshes_a_bean_at_the_first_change() {
-    let (java, application) = needs::spring();
+#[ignore = "needs Java: cargo verify long clients"]
+fn long_spring_refreshes_a_bean_at_the_first_change() {
+    let (application, java) = (tools::SPRING.file("shop-1.jar"), needs::program("java"));
     let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let node = node_for("Spring Cloud Consul, settings", folder.path());
     let put = |value: &str| drop(node.http.put("/v1/kv/config/shop/greeting", value).ok());

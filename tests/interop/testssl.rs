@@ -11,8 +11,8 @@ use serde_json::Value;
 use crate::page::Client;
 
 #[test]
-#[ignore = "needs testssl: cargo verify"]
-fn the_https_port_has_no_finding_above_low() {
+#[ignore = "needs testssl: cargo verify long clients"]
+fn long_the_https_port_has_no_finding_above_low() {
     let program = needs::program("testssl");
     let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     // The tool requires a revocation list for every certificate, so this one contains its address.

@@ -100,8 +100,8 @@ fn curl_uses_a_unix_socket() {
 }
 
 #[test]
-#[ignore = "needs crypt-xordataexchange and gpg: cargo verify"]
-fn crypt_stores_encrypted_settings() {
+#[ignore = "needs crypt-xordataexchange and gpg: cargo verify long clients"]
+fn long_crypt_stores_encrypted_settings() {
     let crypt = needs::program("crypt-xordataexchange");
     let gpg = needs::program("gpg");
     let node = Node::dev();

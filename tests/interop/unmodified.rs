@@ -4,18 +4,15 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use callboard_tests::needs;
 use callboard_tests::node::Node;
 use callboard_tests::process::Process;
+use callboard_tests::{needs, tools};
 use serde_json::json;
 
 use crate::file;
 use crate::proxied::sidecar;
 
 const LIMIT: Duration = Duration::from_secs(60);
-
-/// The environment with the Python packages.
-const PYTHON: &str = "requests";
 
 /// A server behind a sidecar.
 struct Stage {
@@ -51,7 +48,7 @@ fn http(python: &Path) -> Stage {
 }
 
 fn grpc() -> (Stage, PathBuf, PathBuf) {
-    let (node, modules) = (needs::program("node"), needs::npm_modules());
+    let (node, modules) = (needs::program("node"), tools::NPM.file("node_modules"));
     let stage = Stage::of(Command::new(&node).arg(file("grpc_js.mjs")).arg(&modules).arg("serve"), "grpc");
     (stage, node, modules)
 }
@@ -65,7 +62,7 @@ fn python_client(python: &Path, package: &str) -> Command {
 #[test]
 #[ignore = "needs Python packages: cargo verify"]
 fn python_clients_call_through_the_sidecar() {
-    let python = needs::python(PYTHON);
+    let python = tools::PYTHON_CLIENTS.python();
     let stage = http(&python);
     for package in ["requests", "httpx", "aiohttp", "websockets"] {
         stage.passes(&mut python_client(&python, package));
@@ -77,19 +74,19 @@ fn python_clients_call_through_the_sidecar() {
 fn grpc_clients_call_through_the_sidecar() {
     let (stage, node, modules) = grpc();
     stage.passes(Command::new(node).arg(file("grpc_js.mjs")).arg(modules).arg("call"));
-    stage.passes(&mut python_client(&needs::python(PYTHON), "grpcio"));
+    stage.passes(&mut python_client(&tools::PYTHON_CLIENTS.python(), "grpcio"));
 }
 
 #[test]
 #[ignore = "needs Python packages and Node.js: cargo verify"]
 fn fetch_calls_through_the_sidecar() {
-    http(&needs::python(PYTHON)).passes(Command::new(needs::program("node")).arg(file("fetch.mjs")));
+    http(&tools::PYTHON_CLIENTS.python()).passes(Command::new(needs::program("node")).arg(file("fetch.mjs")));
 }
 
 #[test]
-#[ignore = "needs javac and Python packages: cargo verify"]
-fn java_calls_through_the_sidecar() {
+#[ignore = "needs javac and Python packages: cargo verify long clients"]
+fn long_java_calls_through_the_sidecar() {
     // Java compiles the file itself, which needs a development kit.
     needs::toolchain("javac");
-    http(&needs::python(PYTHON)).passes(Command::new("java").arg(file("Fetch.java")));
+    http(&tools::PYTHON_CLIENTS.python()).passes(Command::new("java").arg(file("Fetch.java")));
 }

@@ -10,7 +10,7 @@ use callboard_tests::backend::Backend;
 use callboard_tests::http::Http;
 use callboard_tests::node::Node;
 use callboard_tests::process::Process;
-use callboard_tests::{binaries, needs, wait};
+use callboard_tests::{binaries, tools, wait};
 use serde_json::{Value, json};
 
 use crate::grpc::selected;
@@ -65,7 +65,7 @@ fn finish(script: Child) -> String {
 #[test]
 #[ignore = "needs Python packages: cargo verify"]
 fn grpc_in_python_follows_instances_and_rules() {
-    let python = needs::python("requests");
+    let python = tools::PYTHON_CLIENTS.python();
     let (one, other) = (node(), node());
     let scripts = [start(&python, "rules", &one, &[]), start(&python, "zones", &other, &["-zone", "x"])];
     scripts.into_iter().for_each(|script| drop(finish(script)));
@@ -80,7 +80,7 @@ fn grpc_in_python_follows_instances_and_rules() {
 #[test]
 #[ignore = "needs Python packages: cargo verify"]
 fn calls_of_grpc_go_on_while_the_node_loses_its_data() {
-    let python = needs::python("requests");
+    let python = tools::PYTHON_CLIENTS.python();
     let node = node();
     let mut script = start(&python, "restart", &node, &[]);
     let mut said = BufReader::new(script.stdout.take().expect("the output is a pipe"));
@@ -97,7 +97,7 @@ fn calls_of_grpc_go_on_while_the_node_loses_its_data() {
 #[test]
 #[ignore = "needs Python packages: cargo verify"]
 fn grpc_and_the_sdk_select_the_same_instance_for_a_key() {
-    let python = needs::python("requests");
+    let python = tools::PYTHON_CLIENTS.python();
     let node = node();
     let said: Value = serde_json::from_str(&finish(start(&python, "hashing", &node, &[]))).expect("the output is JSON");
     let mut ports: Vec<(&str, u16)> = Vec::new();
@@ -112,31 +112,31 @@ fn grpc_and_the_sdk_select_the_same_instance_for_a_key() {
 #[test]
 #[ignore = "needs Python packages: cargo verify"]
 fn grpc_calls_a_named_port() {
-    finish(start(&needs::python("requests"), "ports", &node(), &[]));
+    finish(start(&tools::PYTHON_CLIENTS.python(), "ports", &node(), &[]));
 }
 
 #[test]
 #[ignore = "needs Python packages: cargo verify"]
 fn grpc_reads_header_names_in_any_case() {
-    finish(start(&needs::python("requests"), "names", &node(), &[]));
+    finish(start(&tools::PYTHON_CLIENTS.python(), "names", &node(), &[]));
 }
 
 #[test]
 #[ignore = "needs Python packages: cargo verify"]
 fn grpc_has_no_limit_of_calls_by_default() {
-    finish(start(&needs::python("requests"), "unlimited", &node(), &[]));
+    finish(start(&tools::PYTHON_CLIENTS.python(), "unlimited", &node(), &[]));
 }
 
 #[test]
 #[ignore = "needs Python packages: cargo verify"]
 fn grpc_ejects_up_to_half_of_the_instances_by_default() {
-    finish(start(&needs::python("requests"), "ejection", &node(), &[]));
+    finish(start(&tools::PYTHON_CLIENTS.python(), "ejection", &node(), &[]));
 }
 
 #[test]
 #[ignore = "needs Python packages: cargo verify"]
 fn the_python_example_calls_a_server_with_the_sdk() {
-    let python = needs::python("requests");
+    let python = tools::PYTHON_CLIENTS.python();
     let node = node();
     let mut server = Command::new(binaries::example("grpc"));
     server.arg("--serve").env("CALLBOARD_HTTP_ADDR", format!("http://{}", node.http.address));
@@ -156,7 +156,7 @@ fn the_python_example_calls_a_server_with_the_sdk() {
 #[test]
 #[ignore = "needs Envoy: cargo verify"]
 fn envoy_is_the_proxy_of_both_sides_of_a_call() {
-    let program = needs::envoy();
+    let program = tools::ENVOY.program();
     let (node, application) = (node(), Backend::start("hello"));
     node.http.put_json("/v1/config", &json!({"Kind": "service-defaults", "Name": "api", "Protocol": "http"}));
     let sidecar = |proxy: Value| json!({"SidecarService": {"Port": free_port(), "Proxy": proxy}});

@@ -11,7 +11,7 @@ use callboard_tests::http::{Connection, Http};
 use callboard_tests::member::{Member, text, wait_for_leader};
 use callboard_tests::node::Node;
 use callboard_tests::seed::seed;
-use callboard_tests::{binaries, needs, wait};
+use callboard_tests::{binaries, tools, wait};
 use serde_json::{Map, Value, json};
 
 use crate::greeter::Greeter;
@@ -85,7 +85,7 @@ impl Generator {
 }
 
 fn clients_accept(cases: usize) {
-    let (python, program, node) = (needs::python("requests"), needs::envoy(), node());
+    let (python, program, node) = (tools::PYTHON_CLIENTS.python(), tools::ENVOY.program(), node());
     let grammar = std::fs::read(file("xds_entries.json")).expect("reading the grammar succeeds");
     let grammar = serde_json::from_slice(&grammar).expect("the grammar is JSON");
     let (http, mut generator) = (&node.http, Generator { grammar, random: fastrand::Rng::with_seed(seed()) });
@@ -144,7 +144,7 @@ fn long_clients_accept_many_more_entries() {
 #[test]
 #[ignore = "needs Python packages and Envoy: cargo verify"]
 fn unusable_parts_of_stored_entries_stop_no_client() {
-    let (python, program) = (needs::python("requests"), needs::envoy());
+    let (python, program) = (tools::PYTHON_CLIENTS.python(), tools::ENVOY.program());
     let routes = json!([
         {"Match": {"HTTP": {"PathRegex": "/a{1001}"}}},
         {"Match": {"HTTP": {"PathExact": "/b"}}, "Destination": {"Service": "no\tname", "PrefixRewrite": "\n"}},
@@ -171,7 +171,7 @@ fn unusable_parts_of_stored_entries_stop_no_client() {
 #[test]
 #[ignore = "needs Envoy: cargo verify"]
 fn doctor_shows_a_rejection_at_every_node_until_it_is_corrected() {
-    let program = needs::envoy();
+    let program = tools::ENVOY.program();
     let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let [first, second] =
         ["s1", "s2"].map(|name| Member::start(name, folder.path(), &["-server", "-bootstrap-expect", "2"]));

@@ -9,7 +9,7 @@ use callboard_tests::http::{Connection, Http, Reply};
 use callboard_tests::node::Node;
 use callboard_tests::process::Process;
 use callboard_tests::silent_host::SilentHost;
-use callboard_tests::{needs, wait};
+use callboard_tests::{tools, wait};
 use serde_json::{Value, json};
 
 use crate::greeter::Greeter;
@@ -28,7 +28,7 @@ struct Stage {
 
 impl Stage {
     fn start() -> Stage {
-        let (program, node, instances) = (needs::envoy(), node(), ["a", "b", "c", "d"].map(Greeter::start));
+        let (program, node, instances) = (tools::ENVOY.program(), node(), ["a", "b", "c", "d"].map(Greeter::start));
         for (instance, service) in instances.iter().zip(["greeter", "greeter", "other", "other"]) {
             instance.register(&node.http, service, &json!({}));
         }

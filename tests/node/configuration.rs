@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use callboard_tests::http::Http;
 use callboard_tests::node::Node;
+use callboard_tests::port::FREE_NODE_PORTS;
 use callboard_tests::process::Process;
 use callboard_tests::{binaries, wait};
 use rustix::process::Signal;
@@ -104,7 +105,8 @@ fn configuration_errors_are_reported_before_the_node_starts() {
     let taken = Node::dev();
     let port = taken.http.address.port().to_string();
     let check = |arguments: &[&str], part: &str| {
-        let mut process = Process::start(Command::new(binaries::control()).arg("agent").args(arguments));
+        let mut process =
+            Process::start(Command::new(binaries::control()).arg("agent").args(FREE_NODE_PORTS).args(arguments));
         let status = process.wait(LIMIT);
         let said = process.stderr();
         assert!(!status.success() && said.contains(part), "{arguments:?} {status}: {said}");

@@ -8,6 +8,7 @@ use std::time::Duration;
 use callboard_tests::backend::Backend;
 use callboard_tests::dns::RecordType;
 use callboard_tests::node::Node;
+use callboard_tests::port::FREE_NODE_PORTS;
 use callboard_tests::process::Process;
 use callboard_tests::{binaries, wait};
 use rustix::process::Signal;
@@ -141,7 +142,7 @@ fn a_port_in_use_is_reported() {
     let node = Node::dev();
     let mut command = Command::new(binaries::control());
     let port = node.http.address.port().to_string();
-    command.args(["agent", "-dev", "-node", "n2", "-http-port", &port, "-dns-port", "0"]);
+    command.args(["agent", "-dev", "-node", "n2", "-http-port", &port, "-dns-port", "0"]).args(FREE_NODE_PORTS);
     let mut process = Process::start(&mut command);
     assert!(!process.wait(LIMIT).success());
     assert!(process.stderr().contains(&port), "the message contains the address: {}", process.stderr());

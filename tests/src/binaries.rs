@@ -7,46 +7,44 @@ use std::sync::OnceLock;
 
 use crate::cargo::cargo;
 use crate::needs;
+use crate::tools::{Source, Tool};
 
-/// The environment variable with a directory that already contains the programs; nothing is built then.
+/// The environment variable with a directory that already contains the control node and the sidecar; nothing is built
+/// then.
 pub const BIN_DIR_VARIABLE: &str = "CALLBOARD_TEST_BIN_DIR";
 
 /// The control node.
 #[must_use]
 pub fn control() -> PathBuf {
-    program("callboard")
+    existing(built().join("callboard"))
 }
 
 /// The sidecar.
 #[must_use]
 pub fn sidecar() -> PathBuf {
-    program("callboard-sidecar")
+    existing(built().join("callboard-sidecar"))
 }
 
-/// An example, by name.
+/// An example, by name. It is from the same build as the test.
 #[must_use]
 pub fn example(name: &str) -> PathBuf {
-    program(name)
+    built();
+    existing(profile_folder().join(name))
 }
 
 /// The commits that count as released, oldest first.
-pub const RELEASES: [&str; 2] = ["6f27ba6", "5d1e73a"];
+pub const RELEASES: [&str; 3] = ["6f27ba6", "5d1e73a", "ed799add"];
 
-/// Where `cargo verify long upgrade` puts the control node of a released commit.
+/// The control node of a released commit, which `cargo verify long upgrade` builds.
 #[must_use]
-pub fn released_path(commit: &str) -> PathBuf {
-    workspace().join("target/released").join(format!("callboard-{commit}"))
+pub const fn release(commit: &'static str) -> Tool {
+    Tool::new("callboard", Source::Commit(commit))
 }
 
 /// Requires the control node of a released commit.
 #[must_use]
 pub fn released(commit: &str) -> PathBuf {
-    let path = released_path(commit);
-    if path.is_file() {
-        path
-    } else {
-        needs::missing(&format!("release {commit}, which `cargo verify long upgrade` builds"))
-    }
+    release(RELEASES.iter().find(|known| **known == commit).expect("the commit is released")).program()
 }
 
 /// Requires the directory that `cargo debian` writes.
@@ -75,20 +73,29 @@ pub fn workspace() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the package is in a directory of the workspace")
 }
 
-fn program(name: &str) -> PathBuf {
+/// The command that builds all programs of the workspace.
+#[must_use]
+pub fn build_command() -> Command {
+    // With the whole workspace and an example, dependencies have the features of `cargo test` and are not compiled again.
+    cargo(&["build", "--quiet", "--workspace", "--bins", "--example", "demo"])
+}
+
+/// Builds the programs at the first call, and returns their directory.
+fn built() -> &'static Path {
     static FOLDER: OnceLock<PathBuf> = OnceLock::new();
-    let path = FOLDER.get_or_init(build).join(name);
+    FOLDER.get_or_init(build)
+}
+
+fn existing(path: PathBuf) -> PathBuf {
     assert!(path.is_file(), "{} was not built", path.display());
     path
 }
 
-/// Builds the programs and returns their directory.
 fn build() -> PathBuf {
     if let Some(folder) = std::env::var_os(BIN_DIR_VARIABLE) {
         return PathBuf::from(folder);
     }
-    // With the whole workspace and one test target, dependencies have the features of `cargo test` and are not compiled again.
-    let mut command = cargo(&["build", "--quiet", "--workspace", "--bins", "--test", "tidy"]);
+    let mut command = build_command();
     command.stdin(Stdio::null());
     let folder = profile_folder();
     if folder.file_name().is_some_and(|name| name == "release") {

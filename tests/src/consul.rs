@@ -7,7 +7,7 @@ use crate::http::Http;
 use crate::node::START_LIMIT;
 use crate::port::free_port;
 use crate::process::Process;
-use crate::{needs, wait};
+use crate::{tools, wait};
 
 /// The arguments of an agent that keeps its data in memory and contacts no other host.
 pub const ARGUMENTS: [&str; 6] =
@@ -40,7 +40,7 @@ impl Consul {
     #[must_use]
     pub fn adjusted(adjust: impl FnOnce(&mut Command) -> &mut Command) -> Self {
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, free_port()));
-        let mut command = Command::new(needs::consul());
+        let mut command = Command::new(tools::CONSUL.program());
         command.args(ARGUMENTS).args(["-log-level=info", "-dns-port=-1", "-grpc-port=-1", "-serf-wan-port=-1"]);
         for (name, port) in [("http", address.port()), ("server", free_port()), ("serf-lan", free_port())] {
             command.arg(format!("-{name}-port={port}"));

@@ -21,7 +21,7 @@
 //! | `disk` | a disk that can be made to hang |
 //! | `backend` | a small HTTP server as the target of checks |
 //! | `failing_service` | a service whose calls fail, and a sidecar that calls it |
-//! | `needs` | other software that a test requires |
+//! | `needs`, `tools` | what a test requires of the machine; the software that is installed for it |
 //! | `port`, `seed`, `tls` | free ports, the seed of randomized tests, certificates |
 //! | `sources` | the files of the workspace |
 //! | `usage` | memory and CPU time of a process |
@@ -54,5 +54,6 @@ pub mod servers;
 pub mod silent_host;
 pub mod sources;
 pub mod tls;
+pub mod tools;
 pub mod usage;
 pub mod wait;

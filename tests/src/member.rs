@@ -71,6 +71,10 @@ impl Member {
         command.arg("-data-dir").arg(dir.join(name)).arg("-config-file").arg(config);
         command.arg("-pid-file").arg(dir.join(format!("{name}.pid")));
         command.args(["-http-port", "0", "-dns-port", "-1", "-server-port", "0", "-serf-lan-port", "0"]);
+        // The flag would override the settings.
+        if !settings.contains("serf_wan") {
+            command.args(["-serf-wan-port", "0"]);
+        }
         // Of a repeated flag, the last one counts.
         command.args(flags);
         let (process, http, dns, gossip) = run(&mut command);

@@ -11,7 +11,7 @@ use tempfile::TempDir;
 use crate::binaries;
 use crate::dns::Dns;
 use crate::http::Http;
-use crate::port::free_port;
+use crate::port::{FREE_NODE_PORTS, free_port};
 use crate::process::Process;
 use crate::wait;
 
@@ -107,7 +107,7 @@ impl Node {
             Some(folder) => command.args(["-server", "-bootstrap"]).arg("-data-dir").arg(folder),
         };
         command.args(["-node", "n1", "-bind", "127.0.0.1", "-client", "127.0.0.1", "-dns-port", "0"]);
-        command.args(["-server-port", "0", "-grpc-port", "-1", "-serf-lan-port", "0"]);
+        command.args(FREE_NODE_PORTS).args(["-grpc-port", "-1"]);
         if flags.iter().all(|flag| flag != HTTP_PORT) {
             command.args([HTTP_PORT, "0"]);
         }
@@ -194,17 +194,7 @@ impl Node {
     fn agent_of(server: Server, data_dir: Option<PathBuf>, flags: Vec<String>) -> Self {
         let mut command = Command::new(binaries::control());
         command.args(["agent", "-node", "n1", "-bind", "127.0.0.1", "-client", "127.0.0.1", "-dns-port", "0"]);
-        command.args([
-            "-server-port",
-            "0",
-            "-grpc-port",
-            "-1",
-            "-serf-lan-port",
-            "0",
-            "-retry-join",
-            &server.gossip,
-            "-data-dir",
-        ]);
+        command.args(FREE_NODE_PORTS).args(["-grpc-port", "-1", "-retry-join", &server.gossip, "-data-dir"]);
         command.arg(server.folder.path().join("agent"));
         if flags.iter().all(|flag| flag != HTTP_PORT) {
             command.args([HTTP_PORT, "0"]);

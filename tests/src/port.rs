@@ -1,8 +1,11 @@
-//! Ports for programs that cannot bind port 0 and report the result.
+//! Free ports: flags that have a control node bind port 0, and ports for programs that cannot do that and report the result.
 
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, TcpListener};
 use std::sync::Mutex;
+
+/// The flags that keep a control node off the default ports between nodes.
+pub const FREE_NODE_PORTS: [&str; 6] = ["-server-port", "0", "-serf-lan-port", "0", "-serf-wan-port", "0"];
 
 /// Returns a free loopback port below the ephemeral range, so that the system does not assign it to another socket.
 ///

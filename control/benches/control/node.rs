@@ -90,7 +90,7 @@ impl Node {
         let (http, dns, grpc) = (free_port(), free_port(), free_port());
         let settings = format!(
             r#"{{"data_dir": {:?}, "server": true, {role},
-                "ports": {{"http": {http}, "dns": {dns}, "grpc": {grpc}, "server": {server}, "serf_lan": {gossip}}},
+                "ports": {{"http": {http}, "dns": {dns}, "grpc": {grpc}, "server": {server}, "serf_lan": {gossip}, "serf_wan": -1}},
                 "limits": {{"http_max_conns_per_client": 100000}}, "bind_addr": "127.0.0.1", "log_level": "warn"}}"#,
             dir.path().join("data")
         );

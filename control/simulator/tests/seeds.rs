@@ -16,12 +16,6 @@ fn the_first_seeds_have_no_finding() {
 }
 
 #[test]
-#[ignore = "slow: cargo verify"]
-fn two_hundred_seeds_have_no_finding() {
-    print!("figure: {}", simulate(&["--seeds", "200"]));
-}
-
-#[test]
 fn a_seed_determines_the_whole_log() {
     let [one, again, other] = ["1", "1", "2"].map(|seed| simulate(&["--seed", seed, "--log", "info,simulate=debug"]));
     assert!(one.lines().count() > 100, "{one}");

@@ -122,5 +122,6 @@ fn a_server_that_has_run_without_links_opens_no_port_by_itself() {
     let folder = tempfile::tempdir().unwrap();
     drop(Member::start("s1", folder.path(), &["-server", "-bootstrap", "-serf-wan-port", "-1"]));
     let other = WanServer::alone("dc2", folder.path(), &json!({}));
-    refused(&member::bootstrapped("s1", folder.path()), &other.wan, "set ports.serf_wan");
+    let unset = Member::configured("s1", folder.path(), &["-server", "-bootstrap"], r#"{"ports": {"serf_wan": null}}"#);
+    refused(&unset, &other.wan, "set ports.serf_wan");
 }

@@ -70,21 +70,46 @@ fn contains(new: &Value, old: &Value) -> bool {
 }
 
 pub(super) fn every_table_survives_in_the_data_directory_and_in_a_snapshot(release: &str) {
+    survives(release, fill, &READS);
+}
+
+pub(super) fn decisions_and_history_survive_in_the_data_directory_and_in_a_snapshot(release: &str) {
+    let write = |http: Http| {
+        fill(http);
+        for path in ["weight/external?instance=db&passing=5", "maintenance/external?instance=db&reason=repair"] {
+            let _ = http.put(&format!("/v1/decisions/{path}"), "").ok();
+        }
+        let _ = http.put("/v1/kv/app/greeting", "changed").ok();
+        http.put_json("/v1/config", &json!({"Kind": "service-defaults", "Name": "db", "Protocol": "grpc"}));
+    };
+    let reads = [
+        "/v1/decisions",
+        "/v1/health/service/db",
+        "/v1/history/kv/app/greeting",
+        "/v1/history/config/service-defaults/db",
+    ];
+    survives(release, write, &reads);
+}
+
+/// Writes at a released server, and compares its responses with those after an upgrade, a restart and a restore.
+fn survives(release: &str, write: fn(Http), reads: &[&str]) {
     let acl = json!({"enabled": true, "default_policy": "deny", "tokens": {"initial_management": MANAGEMENT}});
     let directory = tempfile::tempdir().expect("creating a temporary directory succeeds");
     let [settings, data, empty] = ["settings.json", "data", "empty"].map(|name| directory.path().join(name));
     std::fs::write(&settings, json!({"acl": acl, "connect": {"enabled": true}}).to_string()).expect("writing succeeds");
     let flags = ["-config-file", settings.to_str().expect("the path is UTF-8")];
-    let read = |node: &Node| READS.map(|path| node.http.with_token(MANAGEMENT).get(path).ok().json());
+    let read = |node: &Node| -> Vec<Value> {
+        reads.iter().map(|path| node.http.with_token(MANAGEMENT).get(path).ok().json()).collect()
+    };
 
     let old = start(release, &data, &flags);
-    fill(old.http.with_token(MANAGEMENT));
+    write(old.http.with_token(MANAGEMENT));
     let written = read(&old);
     let snapshot = old.http.with_token(MANAGEMENT).get("/v1/snapshot").ok().body;
     drop(old);
 
     let check = |when: &str, node: &Node| {
-        for ((path, old), new) in READS.iter().zip(&written).zip(read(node)) {
+        for ((path, old), new) in reads.iter().zip(&written).zip(read(node)) {
             assert!(*old != json!([]) && contains(&new, old), "{when}: {path} was {old}, and is {new}");
         }
         let statuses = ["/v1/kv/app/greeting", "/v1/kv/lock"].map(|path| node.http.with_token(READER).get(path).status);

@@ -77,7 +77,7 @@ pub(super) fn servers_that_cannot_read_secrets_get_hashes(release: &str) {
     }
 }
 
-pub(super) fn a_released_server_ignores_the_history(release: &str) {
+pub(super) fn rollback_and_restore_work_beside_a_released_server(release: &str) {
     let (released, present) = (binaries::released(release), binaries::control());
     for (leader, follower) in [(&released, &present), (&present, &released)] {
         let dir = tempfile::tempdir().expect("creating a temporary directory succeeds");

@@ -3,6 +3,7 @@
 //! A case is a function of the commit. The macro makes a test of each case for each release.
 
 mod data;
+mod datacenters;
 mod mixed;
 mod rolling;
 mod services;
@@ -18,9 +19,8 @@ macro_rules! release {
         mod $name {
             release!(@tests $commit,
                 data::every_table_survives_in_the_data_directory_and_in_a_snapshot,
-                mixed::no_decision_is_stored_beside_a_released_server,
                 mixed::a_released_client_agent_goes_on_beside_decisions,
-                mixed::a_released_server_ignores_the_history,
+                mixed::rollback_and_restore_work_beside_a_released_server,
                 rolling::servers_are_upgraded_under_load,
                 services::services_in_data_directories_stay,
                 services::services_registered_after_a_downgrade_stay
@@ -41,6 +41,13 @@ release!(
     from_6f27ba6,
     super::RELEASES[0],
     data::a_log_with_an_unreadable_entry_opens,
+    mixed::no_decision_is_stored_beside_a_released_server,
     mixed::servers_that_cannot_read_secrets_get_hashes
 );
-release!(from_5d1e73a, super::RELEASES[1]);
+release!(from_5d1e73a, super::RELEASES[1], mixed::no_decision_is_stored_beside_a_released_server);
+release!(
+    from_ed799add,
+    super::RELEASES[2],
+    data::decisions_and_history_survive_in_the_data_directory_and_in_a_snapshot,
+    datacenters::links_and_copies_survive_while_the_other_datacenter_is_away
+);

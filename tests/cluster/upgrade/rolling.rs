@@ -24,7 +24,7 @@ fn exchange(servers: &mut [Member], ports: &[[String; 3]], at: usize, program: &
     servers[at].process.terminate();
     assert!(servers[at].process.wait(LONG).success(), "{}", servers[at].process.stderr());
     let (name, ports) = (servers[at].name.clone(), ports[at].clone());
-    if program == binaries::released_path(super::FORMAT_1) {
+    if program == binaries::released(super::FORMAT_1) {
         downgrade(&dir.join(&name));
     }
     servers[at] = start(&name, program, dir, &ports);

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use callboard::Client;
 use callboard_tests::network::Network;
 use callboard_tests::node::Node;
+use callboard_tests::port::FREE_NODE_PORTS;
 use callboard_tests::process::Process;
 use callboard_tests::{binaries, wait};
 use rustix::process::Signal;
@@ -194,7 +195,7 @@ impl Stage {
 fn start_node(network: &Network, data: &Path) -> Result<Node, Error> {
     let (mut command, client) = (network.inside(&binaries::control()), network.far.as_str());
     command.args(["agent", "-server", "-bootstrap", "-node", "n1", "-bind", "127.0.0.1", "-client", client]);
-    command.args(["-server-port", "0", "-serf-lan-port", "0"]);
+    command.args(FREE_NODE_PORTS);
     command.args(["-dns-port", "-1", "-http-port", PORT, "-data-dir"]).arg(data);
     Ok(Node::from_command(&mut command, Some(data)))
 }

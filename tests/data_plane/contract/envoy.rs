@@ -9,7 +9,7 @@ use callboard_tests::backend::Backend;
 use callboard_tests::http::Http;
 use callboard_tests::node::Node;
 use callboard_tests::process::Process;
-use callboard_tests::{needs, wait};
+use callboard_tests::{tools, wait};
 use http::Method;
 use serde_json::{Value, json};
 
@@ -108,7 +108,7 @@ fn client(node: &Node) -> Client {
 #[test]
 #[ignore = "needs Envoy: cargo verify"]
 fn a_client_calls_an_application_behind_envoy() {
-    let program = needs::envoy();
+    let program = tools::ENVOY.program();
     let (node, application) = (Node::dev(), Backend::start("hello from the application"));
     let settings = json!({
         "@type": type_url("transport_sockets.tls", "DownstreamTlsContext"),
@@ -134,7 +134,7 @@ fn a_client_calls_an_application_behind_envoy() {
 #[test]
 #[ignore = "needs Envoy: cargo verify"]
 fn envoy_calls_a_server_of_the_sdk() {
-    let program = needs::envoy();
+    let program = tools::ENVOY.program();
     let node = Node::dev();
     let leaf = node.http.get("/v1/agent/connect/ca/leaf/users").ok().json();
     let settings = json!({

@@ -19,7 +19,7 @@ use callboard::{Client, Service};
 use callboard_tests::http::Http;
 use callboard_tests::port::free_port;
 use callboard_tests::process::Process;
-use callboard_tests::{binaries, needs};
+use callboard_tests::{binaries, tools};
 use http::StatusCode;
 use hyper::body::Frame;
 use hyper_util::rt::TokioIo;
@@ -108,7 +108,10 @@ fn envoy(node: SocketAddr, application: u16) -> (u16, Process) {
         .put_json("/v1/agent/service/register", &json!({"Name": "users", "Port": application, "Connect": proxy}));
     let mut command = Command::new(binaries::control());
     command.args(["connect", "envoy", "-sidecar-for", "users", "-http-addr", &node.to_string()]);
-    command.arg("-envoy-binary").arg(needs::envoy()).args(["-admin-bind", &format!("127.0.0.1:{}", free_port())]);
+    command
+        .arg("-envoy-binary")
+        .arg(tools::ENVOY.program())
+        .args(["-admin-bind", &format!("127.0.0.1:{}", free_port())]);
     (port, Process::start(command.args(["--", "--log-level", "warning", "--concurrency", "1"])))
 }
 

@@ -7,7 +7,7 @@ use callboard::Service;
 use callboard_tests::consul::Consul;
 use callboard_tests::port::free_port;
 use callboard_tests::process::Process;
-use callboard_tests::{binaries, needs};
+use callboard_tests::{binaries, tools};
 use serde_json::{Value, json};
 
 use super::stage::{GREETING, Stage, until_greeted};
@@ -27,7 +27,7 @@ fn sdk_sidecar_and_envoy_call_each_other_over_tcp() {
 }
 
 fn with_envoy(protocol: &'static str) {
-    let (envoy, folder) = (needs::envoy(), tempfile::tempdir().unwrap());
+    let (envoy, folder) = (tools::ENVOY.program(), tempfile::tempdir().unwrap());
     let grpc_port = free_port();
     let stage = Stage::guarded(folder.path(), grpc_port);
     for name in SERVERS {
@@ -55,7 +55,7 @@ fn sdk_sidecar_and_the_proxy_of_consul_call_each_other() {
         let denial = json!({"SourceName": "stranger", "DestinationName": "*", "Action": "deny"}).to_string();
         let _ = consul.http.request("POST", "/v1/connect/intentions", denial.as_bytes()).unwrap().ok();
         all_pairs(&Stage::at(consul.http), "http", ports, |service| {
-            let mut command = Command::new(needs::consul());
+            let mut command = Command::new(tools::CONSUL.program());
             command.args(["connect", "proxy", "-sidecar-for", service, "-http-addr", &consul.http.address.to_string()]);
             Process::start(&mut command)
         });

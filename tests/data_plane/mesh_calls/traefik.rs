@@ -4,9 +4,9 @@ use std::net::SocketAddr;
 use std::process::Command;
 
 use callboard_tests::http::Http;
-use callboard_tests::needs;
 use callboard_tests::port::free_port;
 use callboard_tests::process::Process;
+use callboard_tests::tools;
 
 use super::stage::{Stage, until_ends_with, until_greeted};
 
@@ -19,7 +19,7 @@ fn block(language: &str) -> &'static str {
 #[test]
 #[ignore = "needs Traefik: cargo verify"]
 fn traefik_reaches_the_service_of_a_sidecar() {
-    let (program, folder) = (needs::traefik(), tempfile::tempdir().unwrap());
+    let (program, folder) = (tools::TRAEFIK.program(), tempfile::tempdir().unwrap());
     let stage = Stage::guarded(folder.path(), free_port());
     let settings =
         block("toml").replace("0.0.0.0:21000", "127.0.0.1:0").replace("8080", &stage.application("http").to_string());

@@ -9,7 +9,7 @@ use callboard_tests::dns::Dns;
 use callboard_tests::http::Http;
 use callboard_tests::node::MANAGEMENT;
 use callboard_tests::port::free_port;
-use callboard_tests::{binaries, needs, wait};
+use callboard_tests::{binaries, needs, tools, wait};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -46,7 +46,7 @@ impl Host {
     }
 
     fn shell(&self, script: &str) -> Session {
-        let programs = [binaries::control(), needs::consul()];
+        let programs = [binaries::control(), tools::CONSUL.program()];
         let path = programs.map(|program| program.parent().expect("a directory").display().to_string()).join(":");
         let mut bash = Command::new(needs::program("bash"));
         bash.current_dir(self.folder.path());

@@ -83,15 +83,14 @@ fn is_excerpt(text: &str, path: &str) -> Result<(), String> {
     missing.map_or(Ok(()), |line| Err(format!("{path} lacks the line {line:?}")))
 }
 
-/// Checks the version and the features of the SDK in a part of a `Cargo.toml`.
+/// Checks the path and the features of the SDK in a part of a `Cargo.toml`.
 fn names_the_sdk(text: &str) -> Result<(), String> {
     let manifest = read("sdk/Cargo.toml")?;
     let features = manifest.split("\n[").find(|table| table.starts_with("features]")).expect("the SDK has features");
     let line = text.lines().find(|line| line.starts_with("callboard = ")).ok_or("no dependency on the SDK")?;
-    let is_known =
-        |value: &str| env!("CARGO_PKG_VERSION").starts_with(value) || features.contains(&format!("\n{value} = "));
+    let is_known = |value: &str| value == "../callboard/sdk" || features.contains(&format!("\n{value} = "));
     let unknown = line.split('"').skip(1).step_by(2).find(|value| !is_known(value));
-    unknown.map_or(Ok(()), |value| Err(format!("{value} is neither the version nor a feature of the SDK")))
+    unknown.map_or(Ok(()), |value| Err(format!("{value} is neither the path nor a feature of the SDK")))
 }
 
 /// Whether the page is part of the SDK's documentation, whose examples `cargo test` compiles.
@@ -115,7 +114,7 @@ fn a_block_without_a_rule_is_an_error() {
         ("```rust\nlet a = 1;\n```", "no rule"),
         ("```text\n$ callboard members\n```", "belong in an `sh` block"),
         ("```sh\nsudo true\n```", "mark it"),
-        ("```toml\n[dependencies]\ncallboard = \"0.1\"\n```", "neither the version"),
+        ("```toml\n[dependencies]\ncallboard = \"0.1\"\n```", "neither the path"),
         ("<!-- skip: slow -->\n```sh\n```", "unknown mark"),
         ("<!-- run by: rustfmt.toml -->\n```sh\n```", "does not name"),
         ("<!-- excerpt of: rustfmt.toml -->\n```toml\nother\n```", "lacks the line"),

@@ -6,7 +6,7 @@ use std::process::Command;
 use callboard_tests::consul::Consul;
 use callboard_tests::node::Node;
 use callboard_tests::port::free_port;
-use callboard_tests::{binaries, needs};
+use callboard_tests::{binaries, needs, tools};
 
 fn compare(part: &str, flags: &[&str]) {
     let [python, ..] = ["python3", "dig", "openssl"].map(needs::program);
@@ -16,7 +16,7 @@ fn compare(part: &str, flags: &[&str]) {
     let node = Node::from_command(Node::command(None, &[]).args(flags).env("SSL_CERT_FILE", &roots), None);
     let mut script = Command::new(python);
     script.current_dir(&directory).arg("-B").arg(crate::file("differential/compare.py")).arg(part);
-    script.arg(needs::consul()).args([consul.http.address.to_string(), format!("127.0.0.1:{dns}")]);
+    script.arg(tools::CONSUL.program()).args([consul.http.address.to_string(), format!("127.0.0.1:{dns}")]);
     script.arg(binaries::control()).args([node.http.address.to_string(), node.dns().address.to_string()]);
     let output = script.output().expect("starting Python succeeds");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&[output.stdout, output.stderr].concat()));

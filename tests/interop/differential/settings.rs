@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use callboard_tests::{binaries, needs};
+use callboard_tests::{binaries, tools};
 
 /// One file a line, under headings that say which program accepts it.
 const CASES: &str = include_str!("settings.txt");
@@ -13,7 +13,7 @@ const CASES: &str = include_str!("settings.txt");
 fn both_accept_the_same_settings() {
     let folder = tempfile::tempdir().unwrap();
     std::fs::write(folder.path().join("base.hcl"), "data_dir = \"data\"\nbind_addr = \"127.0.0.1\"\n").unwrap();
-    let (consul, mut expected, mut unlisted) = (needs::consul(), None, Vec::new());
+    let (consul, mut expected, mut unlisted) = (tools::CONSUL.program(), None, Vec::new());
     for line in CASES.lines().filter(|line| !line.is_empty()) {
         if let Some(heading) = line.strip_prefix("# ") {
             expected = Some(match heading.split_once(": ") {

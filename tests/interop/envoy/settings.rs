@@ -85,7 +85,7 @@ fn timeouts_end_requests() {
 }
 
 #[test]
-#[ignore = "takes 20 s and needs Envoy: cargo verify long"]
+#[ignore = "takes 20 s and needs Envoy: cargo verify long clients"]
 fn long_request_timeouts_are_not_cut_by_the_called_proxy() {
     let stage = Stage::start("http");
     stage.write(&json!({"Kind": "service-resolver", "Name": "api", "RequestTimeout": "61s"}));

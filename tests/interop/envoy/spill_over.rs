@@ -15,7 +15,7 @@ use callboard_tests::http::Http;
 use callboard_tests::member::{self, LONG, Member, text};
 use callboard_tests::node::MANAGEMENT;
 use callboard_tests::process::Process;
-use callboard_tests::{binaries, needs, wait};
+use callboard_tests::{binaries, tools, wait};
 use serde_json::{Value, json};
 
 use super::stage::{self, Echo, Envoy, at, until_status, upstream};
@@ -118,7 +118,7 @@ impl Regions {
 
     fn grpcio(&self) -> Front {
         let bootstrap = xds::bootstrap(&self.agent.http, &["-token", MANAGEMENT, "-client-token", &self.token]);
-        let mut command = xds::script(&needs::python("requests"), "calls", &self.agent.http);
+        let mut command = xds::script(&tools::PYTHON_CLIENTS.python(), "calls", &self.agent.http);
         let (process, mut input) = Process::with_input(command.env("GRPC_XDS_BOOTSTRAP_CONFIG", bootstrap));
         Box::new(move || {
             input.write_all(b"user\n").unwrap();

@@ -8,7 +8,7 @@ use callboard_tests::http::Http;
 use callboard_tests::member::LONG;
 use callboard_tests::node::Node;
 use callboard_tests::process::Process;
-use callboard_tests::{binaries, needs, wait};
+use callboard_tests::{binaries, tools, wait};
 use serde_json::{Value, json};
 
 use crate::free_port;
@@ -78,7 +78,7 @@ impl Envoy {
 
     pub(super) fn run(command: &mut Command) -> Envoy {
         let admin = at(free_port());
-        command.arg("-envoy-binary").arg(needs::envoy()).args(["-admin-bind", &admin.address.to_string()]);
+        command.arg("-envoy-binary").arg(tools::ENVOY.program()).args(["-admin-bind", &admin.address.to_string()]);
         Envoy { process: Process::start(command.args(["--", "--log-level", "warning", "--concurrency", "1"])), admin }
     }
 

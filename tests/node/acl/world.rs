@@ -6,6 +6,7 @@ use std::process::Command;
 use callboard_tests::binaries;
 use callboard_tests::http::{Http, Reply};
 use callboard_tests::node::{MANAGEMENT, Node, START_LIMIT, addresses};
+use callboard_tests::port::FREE_NODE_PORTS;
 use callboard_tests::process::Process;
 use callboard_tests::wait;
 use serde_json::{Value, json};
@@ -97,7 +98,7 @@ fn command(folder: &Path, name: &str, settings: &Value, flags: &[&str]) -> Comma
     let mut command = Command::new(binaries::control());
     command.arg("agent").args(flags).args(["-node", name, "-bind", "127.0.0.1", "-client", "127.0.0.1"]);
     command.arg("-data-dir").arg(folder.join(name)).arg("-config-file").arg(file);
-    command.args(["-http-port", "0", "-dns-port", "0", "-server-port", "0", "-serf-lan-port", "0"]);
+    command.args(["-http-port", "0", "-dns-port", "0"]).args(FREE_NODE_PORTS);
     command
 }
 

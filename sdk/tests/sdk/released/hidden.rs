@@ -1,5 +1,5 @@
 //! Items that the documentation does not show, because only programs of this repository need them. They are no part of the
-//! interface that `cargo verify semver` compares, so this file names each of them.
+//! interface that `cargo verify long semver` compares, so this file names each of them.
 
 #![allow(deprecated, unused_imports, reason = "it is enough that the names exist")]
 

@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use callboard_tests::needs;
 use callboard_tests::process::{Process, succeed};
+use callboard_tests::{needs, tools};
 use serde_json::json;
 use tempfile::TempDir;
 use tokio::net::TcpStream;
@@ -103,7 +103,7 @@ fn envoy(_: &Path, port: u16, instance: SocketAddr) -> String {
 
 impl Kind {
     fn binary(&self) -> PathBuf {
-        if self.name == "envoy" { needs::envoy() } else { needs::program(self.name) }
+        if self.name == "envoy" { tools::ENVOY.program() } else { needs::program(self.name) }
     }
 
     /// Requires the version whose differences are documented.

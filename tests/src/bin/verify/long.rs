@@ -1,18 +1,29 @@
-//! The steps of `cargo verify long`: upgrades, random seeds, soaks and large fleets. Together they take hours.
+//! The steps of `cargo verify long`: further builds, upgrades, peripheral clients, random seeds and soaks. Together they
+//! take hours.
 
-use std::process::Command;
+use std::process::Stdio;
 
-use callboard_tests::binaries::{RELEASES, released_path, workspace};
+use callboard_tests::binaries::{RELEASES, release};
 use callboard_tests::cargo::cargo;
 use callboard_tests::seed;
+use callboard_tests::tools::{self, Tool};
 
+use crate::install::Package;
 use crate::nextest::{self, Build};
-use crate::step::{Outcome, Step, run};
-use crate::{fuzz, install};
+use crate::step::{Outcome, Step, Stop, run};
+use crate::steps::{self, INSTALL};
+use crate::{features, fuzz, install, semver};
 
 /// All long steps, in order.
 pub(crate) const STEPS: &[Step] = &[
-    install::STEP,
+    Step::new("features", "the SDK compiles with each of its features alone", features::check),
+    Step::new("fuzz-targets", "the fuzz targets compile", fuzz::check),
+    Step::new("doc", "the documentation of all packages builds without warnings", || steps::doc(&["--workspace"])),
+    Step::new("quickstart", "the SDK compiles as a git dependency and from its packages", || {
+        tests("binary(=install) and test(quickstart::long_)")
+    }),
+    Step::new("semver", "programs written for the released interfaces still compile", semver::check),
+    INSTALL,
     Step::new("upgrade", "data and clusters of the released commits, built from the history", upgrade),
     Step::new("random", "the tests of `cargo test` and `cargo verify` with a random seed", random),
     Step::new("presence", "200 processes through faults, then 100 are killed", || {
@@ -37,45 +48,75 @@ pub(crate) const STEPS: &[Step] = &[
     Step::new("chaos", "ten minutes of faults under load", || {
         soak("data_plane", "chaos::", &[("CALLBOARD_CHAOS", "10m")])
     }),
-    Step::new("console", "every action in a large fleet, and the figures", || soak("console", "::long_", &[])),
-    Step::new("clients", "Ansible, consul-client, py-consul's suite, a quiet gRPC stream and random xDS rules", || {
-        soak("interop", "::long_", &[])
+    Step::new("console", "every action in a large fleet, and the figures", || {
+        prepare((INSTALL.run)())?;
+        soak("console", "::long_", &[])
+    }),
+    Step::new("clients", "Java, Patroni, Ansible, Schemathesis and other peripheral clients; random xDS rules", || {
+        prepare((INSTALL.run)())?;
+        prepare(install::all(CLIENT_PACKAGES, CLIENT_TOOLS))?;
+        tests("binary(=interop) and test(::long_) and not test(quiet_stream::)")
+    }),
+    Step::new("silence", "a gRPC stream stays open through 22 minutes of silence", || {
+        install::all(&[], &[tools::PYTHON_CLIENTS])?;
+        tests("binary(=interop) and test(quiet_stream::)")
     }),
     Step::new("packages", "the packages in lintian and in a fresh Debian; needs root", packages),
-    Step::new("seeds", "10,000 simulated clusters", || simulate(&["--", "--seeds", "10000"])),
-    Step::new("bugs", "the simulator finds eight known bugs", || {
-        simulate(&["--features", "bugs", "--", "--bug", "all"])
+    Step::new("seeds", "10,000 simulated clusters, or as many as CALLBOARD_SEEDS says", || {
+        simulate(&["--seeds", &std::env::var("CALLBOARD_SEEDS").unwrap_or_else(|_| "10000".to_owned())])
     }),
-    Step::new("fuzz", "each fuzz target for ten minutes", fuzz::all),
+    Step::new("bugs", "the simulator finds known bugs", || simulate(&["--bug", "all"])),
+    Step::new("fuzz", "each fuzz target for ten minutes, or as long as CALLBOARD_FUZZ says", fuzz::all),
 ];
 
-fn upgrade() -> Outcome {
-    RELEASES.into_iter().filter(|commit| !released_path(commit).is_file()).try_for_each(build_release)?;
-    nextest::run(nextest::command(Build::Debug, "binary(=cluster) and test(/^upgrade::/)")?.arg("--run-ignored=all"))
+const CLIENT_PACKAGES: &[Package] = &[
+    ("victoria-metrics", "victoria-metrics"),
+    ("gpg", "gnupg"),
+    ("crypt-xordataexchange", "golang-github-xordataexchange-crypt"),
+    ("pg_lsclusters", "postgresql"),
+    ("testssl", "testssl.sh"),
+    ("hexdump", "bsdextrautils"),
+];
+
+const CLIENT_TOOLS: &[Tool] = &[
+    tools::ANSIBLE,
+    tools::PATRONI,
+    tools::PYTEST,
+    tools::SCHEMATHESIS,
+    tools::CONSUL_TEMPLATE,
+    tools::JAVA_CONSUL,
+    tools::JAVA_GRPC,
+    tools::SPRING,
+    tools::RS_CONSUL,
+];
+
+/// Lets a step go on after an incomplete installation: the tests that lack something are reported as ignored.
+fn prepare(installation: Outcome) -> Outcome {
+    let Err(Stop::Skipped(problem)) = &installation else { return installation };
+    println!("   {problem}");
+    Ok(())
 }
 
-/// Builds the control node of a commit of this repository.
-fn build_release(commit: &str) -> Result<(), String> {
-    let sources = tempfile::tempdir().map_err(|error| format!("creating a temporary directory: {error}"))?;
-    let (archive, binary) = (sources.path().join("sources.tar"), released_path(commit));
-    run(Command::new("git").current_dir(workspace()).args(["archive", commit, "--output"]).arg(&archive))?;
-    // The releases share a target directory. `-m` gives the files the current time, so that cargo sees them as changed.
-    run(Command::new("tar").current_dir(&sources).arg("-xmf").arg(&archive))?;
-    let target = binary.with_file_name("build");
-    let mut build = cargo(&["build", "--quiet", "--locked", "--package", "callboard-control", "--target-dir"]);
-    run(build.arg(&target).current_dir(&sources).env("CARGO_PROFILE_DEV_DEBUG", "0").env("CARGO_INCREMENTAL", "0"))?;
-    std::fs::rename(target.join("debug/callboard"), &binary)
-        .map_err(|error| format!("creating {}: {error}", binary.display()))
+fn upgrade() -> Outcome {
+    RELEASES.map(release).iter().try_for_each(install::tool)?;
+    tests("binary(=cluster) and test(/^upgrade::/)")
+}
+
+/// Runs the tests of a filter expression with the programs of `cargo test`.
+fn tests(filter: &str) -> Outcome {
+    nextest::run(nextest::command(Build::Debug, filter)?.arg("--run-ignored=all"))
 }
 
 fn random() -> Outcome {
+    prepare((INSTALL.run)())?;
     let drawn = std::env::var(seed::VARIABLE).unwrap_or_else(|_| fastrand::u32(..).to_string());
     println!("   `{}={drawn} cargo verify long random` repeats this run", seed::VARIABLE);
     let mut command = nextest::command(Build::Debug, &format!("not {}", nextest::LONG))?;
     nextest::run(command.arg("--run-ignored=all").env(seed::VARIABLE, &drawn).env("PROPTEST_RNG_SEED", &drawn))
 }
 
-/// Runs the tests of a binary whose names contain `name`, optimized and one at a time. The variables select their long form.
+/// Runs the tests of a binary whose names contain `name`, with optimized programs and one at a time. The variables
+/// select their long form.
 fn soak(binary: &str, name: &str, variables: &[(&str, &str)]) -> Outcome {
     let mut command = nextest::command(Build::Release, &format!("test({name})"))?;
     nextest::run(
@@ -84,11 +125,13 @@ fn soak(binary: &str, name: &str, variables: &[(&str, &str)]) -> Outcome {
 }
 
 fn packages() -> Outcome {
-    install::debian(&[("lintian", "lintian"), ("debootstrap", "debootstrap")])?;
+    install::all(&[("ip", "iproute2"), ("lintian", "lintian"), ("debootstrap", "debootstrap")], &[])?;
     run(&mut cargo(&["debian"]))?;
-    soak("install", "::long_", &[])
+    tests("binary(=install) and test(::long_) and not test(quickstart::)")
 }
 
+/// Both steps share one build: a known bug has no effect unless `--bug` names it.
 fn simulate(arguments: &[&str]) -> Outcome {
-    Ok(run(cargo(&["run", "--quiet", "--release", "--package", "callboard-simulator"]).args(arguments))?)
+    let mut command = cargo(&["run", "--quiet", "--profile", "simulation", "--package", "callboard-simulator"]);
+    Ok(run(command.args(["--features", "bugs", "--"]).args(arguments).stdout(Stdio::inherit()))?)
 }

@@ -5,6 +5,7 @@
 //! steps that take too long for continuous integration.
 #![allow(clippy::print_stdout, reason = "a command-line program prints its result")]
 
+mod features;
 mod fuzz;
 mod install;
 mod long;
@@ -43,9 +44,9 @@ fn main() -> ExitCode {
     let start = Instant::now();
     let reports: Vec<Report<'_>> = std::thread::scope(|scope| {
         // The installation mostly waits for downloads, so a full run starts it beside the lints. It ends before any test starts.
-        let mut installing = names.is_empty().then(|| scope.spawn(install::everything));
+        let mut installing = names.is_empty().then(|| scope.spawn(steps::INSTALL.run));
         let wanted = steps.iter().filter(|step| names.is_empty() || names.iter().any(|name| name == step.name));
-        let wanted = wanted.map(|step| match installing.take_if(|_| step.name == install::STEP.name) {
+        let wanted = wanted.map(|step| match installing.take_if(|_| step.name == steps::INSTALL.name) {
             Some(thread) => run(step.name, step.about, || thread.join().expect("the installation does not panic")),
             None => run(step.name, step.about, step.run),
         });
@@ -69,27 +70,23 @@ fn run<'a>(name: &'a str, about: &str, step: impl FnOnce() -> Outcome) -> Report
 
 fn summary(command: &str, results: &[Report<'_>], total: Duration) -> ExitCode {
     println!("\n{:<12} {:>8}  result", "step", "seconds");
-    let mut failed = None;
+    let mut failed = Vec::new();
     for (name, outcome, elapsed) in results {
         let result = match outcome {
             Ok(()) => "passed",
             Err(Stop::Skipped(_)) => "skipped",
             Err(Stop::Failed(_)) => {
-                failed = Some(name);
+                failed.push(*name);
                 "FAILED"
             }
         };
         println!("{name:<12} {:>8.1}  {result}", elapsed.as_secs_f64());
     }
     println!("{:<12} {:>8.1}", "total", total.as_secs_f64());
-    match failed {
-        None => {
-            println!("\nall steps passed or were skipped");
-            ExitCode::SUCCESS
-        }
-        Some(name) => {
-            println!("\n{name} failed: see its output above, and run it alone with `{command} {name}`");
-            ExitCode::FAILURE
-        }
+    if failed.is_empty() {
+        println!("\nall steps passed or were skipped");
+        return ExitCode::SUCCESS;
     }
+    println!("\nthe output of the failed steps is above; run them alone with `{command} {}`", failed.join(" "));
+    ExitCode::FAILURE
 }

@@ -5,9 +5,10 @@
 use std::collections::BTreeMap;
 use std::process::Command;
 
-use callboard_tests::binaries::BIN_DIR_VARIABLE;
+use callboard_tests::binaries::{BIN_DIR_VARIABLE, build_command};
 use callboard_tests::cargo::{cargo, cargo_by};
 use callboard_tests::needs::{self, MISSING, UNAVAILABLE};
+use callboard_tests::tools::Source;
 use serde_json::Value;
 
 use crate::install;
@@ -19,7 +20,12 @@ pub(crate) const LONG: &str = "(package(callboard-tests) and test(/^upgrade::|::
 /// Nextest's exit code when all tests ran and some failed.
 const TESTS_FAILED: i32 = 100;
 
-/// How the binaries and tests are built.
+/// The number of tests whose time is printed.
+const SLOWEST: usize = 20;
+
+const VERSION: &str = "0.9.132";
+
+/// How the control node and the sidecar are built. The tests are always those that `cargo test` builds.
 #[derive(Clone, Copy)]
 pub(crate) enum Build {
     Debug,
@@ -28,14 +34,20 @@ pub(crate) enum Build {
 
 /// Builds the binaries, and returns a command that runs the tests of a filter expression.
 pub(crate) fn command(build: Build, filter: &str) -> Result<Command, Stop> {
-    let (profile, directory) = match build {
-        Build::Debug => ("dev", "debug"),
-        Build::Release => ("release", "release"),
+    step::run(&mut build_command())?;
+    let directory = match build {
+        Build::Debug => "debug",
+        Build::Release => {
+            // One after the other, so that they have the features and share the build of `cargo install`.
+            for package in ["callboard-control", "callboard-sidecar"] {
+                step::run(&mut cargo(&["build", "--quiet", "--release", "--package", package]))?;
+            }
+            "release"
+        }
     };
-    // The test target gives the dependencies the features of `cargo test`.
-    step::run(&mut cargo(&["build", "--quiet", "--workspace", "--bins", "--test", "tidy", "--profile", profile]))?;
-    let mut command = cargo_by(&install::cargo_nextest()?);
-    command.args(["nextest", "run", "--workspace", "--cargo-quiet", "--cargo-profile", profile, "--filterset", filter]);
+    let mut command =
+        cargo_by(&install::cargo_tool("cargo-nextest", &[Source::Conda(VERSION), Source::Crate(VERSION)])?);
+    command.args(["nextest", "run", "--workspace", "--cargo-quiet", "--filterset", filter]);
     command
         .args(["--message-format", "libtest-json", "--color", "never"])
         .env("NEXTEST_EXPERIMENTAL_LIBTEST_JSON", "1");
@@ -44,12 +56,14 @@ pub(crate) fn command(build: Build, filter: &str) -> Result<Command, Stop> {
     Ok(command)
 }
 
-/// Runs such a command, and prints the figures of the tests and how many passed.
+/// Runs such a command, and prints the figures of the tests, the slowest ones and how many passed.
 pub(crate) fn run(command: &mut Command) -> Outcome {
     let output = step::output(command)?;
     let log = String::from_utf8_lossy(&output.stderr);
     let tally = Tally::of(&String::from_utf8_lossy(&output.stdout), needs::strict());
     log.lines().map(str::trim).filter(|line| line.starts_with("figure:")).for_each(|line| println!("   {line}"));
+    println!("   slowest tests:");
+    tally.slowest.iter().for_each(|(seconds, name)| println!("   {seconds:>8.1} s  {name}"));
     for (reason, names) in &tally.ignored {
         println!("   ignored, needs {reason}:");
         names.iter().for_each(|name| println!("      {name}"));
@@ -74,6 +88,8 @@ struct Tally {
     failed: Vec<String>,
     /// The names of the tests that cannot run, by their unmet need.
     ignored: BTreeMap<String, Vec<String>>,
+    /// The seconds and names of the slowest tests, the slowest first.
+    slowest: Vec<(f64, String)>,
 }
 
 impl Tally {
@@ -89,6 +105,9 @@ impl Tally {
             let unmet = text("stdout").lines().find_map(|line| {
                 line.strip_prefix(UNAVAILABLE).or_else(|| line.strip_prefix(MISSING).filter(|_| !is_strict))
             });
+            if let ("test", Some(seconds)) = (text("type"), event["exec_time"].as_f64()) {
+                tally.slowest.push((seconds, text("name").to_owned()));
+            }
             match (text("type"), text("event"), unmet) {
                 ("test", "ok", _) => tally.passed += 1,
                 ("test", "failed", Some(need)) => {
@@ -100,6 +119,8 @@ impl Tally {
                 _ => {}
             }
         }
+        tally.slowest.sort_by(|a, b| b.0.total_cmp(&a.0));
+        tally.slowest.truncate(SLOWEST);
         tally
     }
 }
@@ -128,5 +149,15 @@ mod tests {
             assert_eq!((tally.passed, tally.failed.len()), (1, failed));
             assert!(tally.ignored.keys().eq(ignored));
         }
+    }
+
+    #[test]
+    fn the_twenty_slowest_tests_are_kept() {
+        let event = |kind: &str, seconds: u32| {
+            json!({"type": kind, "event": "ok", "name": "a", "exec_time": seconds}).to_string()
+        };
+        let events: Vec<String> = (1..=30).map(|seconds| event("test", seconds)).chain([event("suite", 99)]).collect();
+        let slowest = Tally::of(&events.join("\n"), true).slowest;
+        assert!(slowest.iter().map(|(seconds, _)| *seconds).eq((11..=30).rev().map(f64::from)), "{slowest:?}");
     }
 }

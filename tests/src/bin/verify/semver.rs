@@ -2,9 +2,10 @@
 
 use callboard_tests::binaries::{RELEASES, workspace};
 use callboard_tests::cargo::cargo_by;
+use callboard_tests::tools::Source;
 
 use crate::install;
-use crate::step::{Outcome, missing, run};
+use crate::step::{Outcome, all, missing, run};
 
 /// Reported changes that break no program, each as the start of its line and the reason. Only for items that were moved or
 /// hidden from the documentation.
@@ -13,17 +14,16 @@ const HARMLESS: [(&str, &str); 1] = [(
     "hidden items have no auto traits in the output of rustdoc; the type still has them",
 )];
 
-/// Runs cargo-semver-checks for the published libraries.
+/// Runs cargo-semver-checks for the libraries that applications use.
 pub(crate) fn check() -> Outcome {
-    let binary = install::cargo_semver_checks().map_err(missing)?;
-    for commit in RELEASES {
+    let binary = install::cargo_tool("cargo-semver-checks", &[Source::Crate("0.51.0")]).map_err(missing)?;
+    all(RELEASES.map(|commit| {
         let mut command = cargo_by(&binary);
         command.args(["semver-checks", "--package", "callboard", "--package", "callboard-proto"]);
         command.args(["--baseline-rev", commit, "--release-type", "minor"]);
         command.env("CARGO_TARGET_DIR", workspace().join("target/semver"));
-        run(&mut command).or_else(|output| if is_harmless(&output) { Ok(()) } else { Err(output) })?;
-    }
-    Ok(())
+        run(&mut command).or_else(|output| if is_harmless(&output) { Ok(()) } else { Err(output) })
+    }))
 }
 
 /// Whether the output of a failed run reports changes, and only those in [`HARMLESS`]. They are listed after `Failed in:`,

@@ -41,6 +41,12 @@ pub(crate) fn missing(problem: String) -> Stop {
     if needs::strict() { Stop::Failed(problem) } else { Stop::Skipped(problem) }
 }
 
+/// Runs all parts of a step, also after one has failed.
+pub(crate) fn all(parts: impl IntoIterator<Item = Result<(), String>>) -> Outcome {
+    let failures: Vec<String> = parts.into_iter().filter_map(Result::err).collect();
+    if failures.is_empty() { Ok(()) } else { Err(Stop::Failed(failures.join("\n"))) }
+}
+
 /// Runs a command, and returns its output as the error if it fails.
 pub(crate) fn run(command: &mut Command) -> Result<(), String> {
     let Output { status, stdout, stderr } = output(command)?;

@@ -1,28 +1,59 @@
-//! The steps of `cargo verify`. All that compile come first, so that no build runs beside a test that depends on time.
+//! The steps of `cargo verify`, the cheap ones first. No build runs beside a test that depends on time.
 
 use std::process::Command;
 
 use callboard_tests::binaries::workspace;
-use callboard_tests::cargo::{cargo, cargo_by};
+use callboard_tests::cargo::cargo;
 use callboard_tests::node::AT_AGENT_VARIABLE;
+use callboard_tests::tools::{self, Source, Tool};
 
+use crate::install::{self, Package};
 use crate::nextest::{self, Build, LONG};
 use crate::step::{Outcome, Step, Stop, missing, run};
-use crate::{fuzz, install, semver};
 
 /// All steps, in order.
 pub(crate) const STEPS: &[Step] = &[
     Step::new("fmt", "the sources are formatted", fmt),
-    Step::new("clippy", "clippy reports no warning", clippy),
-    Step::new("doc", "the documentation builds without warnings", doc),
-    Step::new("features", "the SDK compiles with each of its features alone", features),
-    Step::new("fuzz-targets", "the fuzz targets compile", fuzz::check),
     Step::new("package", "every package contains its sources, readme and licences", package),
     Step::new("deny", "licences, sources and advisories of the dependencies", deny),
-    Step::new("semver", "programs written for the released interfaces still compile", semver::check),
-    install::STEP,
-    Step::new("suites", "the tests that need other software, root or more time", suites),
+    Step::new("doc", "the documentation of the SDK builds without warnings", || {
+        doc(&["--package", "callboard", "--package", "callboard-proto", "--all-features"])
+    }),
+    Step::new("clippy", "clippy reports no warning", clippy),
+    INSTALL,
     Step::new("at-agent", "clients at a client agent instead of a server", at_agent),
+    Step::new("suites", "the tests that need other software, root or more time", suites),
+];
+
+/// The step that installs what the suites use.
+pub(crate) const INSTALL: Step =
+    Step::new("install", "installs the software that the suites use", || install::all(PACKAGES, TOOLS));
+
+const PACKAGES: &[Package] = &[
+    ("ip", "iproute2"),
+    ("redis-server", "redis-server"),
+    ("prometheus", "prometheus"),
+    ("dig", "bind9-dnsutils"),
+    ("nginx", "nginx-light"),
+    ("node", "nodejs"),
+    ("npm", "npm"),
+    ("curl", "curl"),
+    ("openssl", "openssl"),
+    ("haproxy", "haproxy"),
+    ("dnsmasq", "dnsmasq-base"),
+    ("chromium", "chromium"),
+    ("systemd-analyze", "systemd"),
+];
+
+const TOOLS: &[Tool] = &[
+    tools::CONSUL,
+    tools::TRAEFIK,
+    tools::ENVOY,
+    tools::PYTHON_CLIENTS,
+    tools::PYTHON_CONSUL,
+    tools::PY_CONSUL,
+    tools::NPM,
+    tools::GO_CLIENTS,
 ];
 
 /// Runs all tests of a test binary or of one of its top modules, apart from the long ones.
@@ -49,28 +80,23 @@ fn fmt() -> Outcome {
 }
 
 fn clippy() -> Outcome {
-    Ok(run(&mut cargo(&["clippy", "--quiet", "--workspace", "--all-targets", "--", "-D", "warnings"]))?)
+    Ok(run(&mut cargo(&["clippy", "--quiet", "--workspace", "--all-targets", "--keep-going", "--", "-D", "warnings"]))?)
 }
 
-fn doc() -> Outcome {
-    Ok(run(cargo(&["doc", "--quiet", "--workspace", "--no-deps", "--lib"]).env("RUSTDOCFLAGS", "-D warnings"))?)
+/// Builds the documentation of the packages that the arguments select.
+pub(crate) fn doc(packages: &[&str]) -> Outcome {
+    Ok(run(cargo(&["doc", "--quiet", "--no-deps", "--lib"]).args(packages).env("RUSTDOCFLAGS", "-D warnings"))?)
 }
 
-/// Leaves out the tests, because their dependencies would enable further features.
-fn features() -> Outcome {
-    let mut command = cargo_by(&install::cargo_hack().map_err(missing)?);
-    command.args(["hack", "clippy", "--quiet", "--package", "callboard", "--each-feature", "--", "-D", "warnings"]);
-    Ok(run(&mut command)?)
-}
-
-/// Only assembles the packages. The test `quickstart` compiles those of the SDK.
+/// Only assembles the packages. `cargo verify long quickstart` compiles those of the SDK.
 fn package() -> Outcome {
     Ok(run(&mut cargo(&["package", "--quiet", "--workspace", "--no-verify", "--allow-dirty"]))?)
 }
 
 /// Advisories are skipped when their database cannot be downloaded; everything else is required.
 fn deny() -> Outcome {
-    let binary = install::cargo_deny().map_err(missing)?;
+    let binary =
+        install::cargo_tool("cargo-deny", &[Source::Conda("0.19.0"), Source::Crate("0.20.2")]).map_err(missing)?;
     let check = |what: &[&str]| {
         run(Command::new(&binary).current_dir(workspace()).args(["--all-features", "check"]).args(what))
     };

@@ -17,9 +17,11 @@ const START_LIMIT: Duration = Duration::from_secs(30);
 /// How long a program may take to exit after SIGTERM.
 const END_LIMIT: Duration = Duration::from_secs(5);
 
-/// The directory of the binaries.
+/// The paths of the binaries.
 pub(crate) struct Programs {
     folder: PathBuf,
+    /// This binary. Its path is read before the build, which replaces the file if a source has changed.
+    pub(crate) demo: PathBuf,
 }
 
 impl Programs {
@@ -32,12 +34,12 @@ impl Programs {
     }
 }
 
-/// Builds the control node and the sidecar into the directory of this binary. Without cargo, when the demo was copied,
-/// they must already be there.
+/// Builds the control node and the sidecar into the directory above that of this binary. Without cargo, they must already
+/// be there.
 pub(crate) fn build() -> Result<Programs, Error> {
     let own = std::env::current_exe()?;
-    let folder = own.parent().ok_or("the directory of this binary is unknown")?.to_path_buf();
-    let programs = Programs { folder };
+    let folder = own.ancestors().nth(2).ok_or("the directory of this binary is unknown")?.to_path_buf();
+    let programs = Programs { folder, demo: own };
     if let Some(cargo) = std::env::var_os("CARGO") {
         build_with(Path::new(&cargo), &programs.folder)?;
     }
@@ -59,16 +61,18 @@ fn build_with(cargo: &Path, folder: &Path) -> Result<(), Error> {
     let mut command = Build::new(cargo);
     command
         .current_dir(root)
-        .args(["build", "--quiet", "--profile", profile, "--bin", "callboard", "--bin", "callboard-sidecar"])
-        // With the examples, so that the features, and therefore the artifacts, are those of the demo's own build.
-        .args(["-p", "callboard-control", "-p", "callboard-sidecar", "-p", "callboard-examples"])
+        .args(["build", "--profile", profile, "--bin", "callboard", "--bin", "callboard-sidecar"])
+        // These give the dependencies the features of the demo's own build, so that none is compiled again.
+        .args(["--workspace", "--example", "demo"])
         .stdin(Stdio::null());
     if let Some(target) = folder.parent() {
         command.arg("--target-dir").arg(target);
     }
     // `cargo run` sets these for this package; if they reached the build below, cargo would rebuild packages.
-    for name in ["CARGO_MANIFEST_DIR", "CARGO_MANIFEST_PATH", "CARGO_PKG_NAME", "CARGO_PKG_VERSION"] {
-        command.env_remove(name);
+    for (name, _) in std::env::vars_os() {
+        if name.to_str().is_some_and(|name| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_")) {
+            command.env_remove(name);
+        }
     }
     if command.status()?.success() { Ok(()) } else { Err("building the control node and the sidecar failed".into()) }
 }

@@ -70,7 +70,8 @@ impl Stage {
         let mut command = Command::new(self.programs.control());
         command
             .args(["agent", "-server", "-bootstrap", "-node", "demo", "-bind", "127.0.0.1"])
-            .args(["-server-port", "0", "-serf-lan-port", "0", "-http-port", "0", "-dns-port", "0", "-data-dir"])
+            .args(["-server-port", "0", "-serf-lan-port", "0", "-serf-wan-port", "-1"])
+            .args(["-http-port", "0", "-dns-port", "0", "-data-dir"])
             .arg(self.folder.path().join("data"));
         let said = self.start("control", command).await?;
         let control = text(&said["http"])?;
@@ -109,7 +110,7 @@ impl Stage {
 
     /// Starts an instance. Returns its `host:port` when it is registered.
     pub(crate) async fn instance(&mut self, id: &str, control: &str) -> Result<String, Error> {
-        let mut command = Command::new(std::env::current_exe()?);
+        let mut command = Command::new(&self.programs.demo);
         command.args(["instance", id]).env("CALLBOARD_HTTP_ADDR", control);
         let port = self.start(id, command).await?["port"].as_u64().ok_or("an instance did not print its port")?;
         Ok(format!("127.0.0.1:{port}"))
