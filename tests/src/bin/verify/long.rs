@@ -6,6 +6,7 @@ use std::process::Stdio;
 use callboard_tests::binaries::{RELEASES, release};
 use callboard_tests::cargo::cargo;
 use callboard_tests::seed;
+use callboard_tests::sources::sources;
 use callboard_tests::tools::{self, Tool};
 
 use crate::install::Package;
@@ -25,7 +26,7 @@ pub(crate) const STEPS: &[Step] = &[
     Step::new("semver", "programs written for the released interfaces still compile", semver::check),
     INSTALL,
     Step::new("upgrade", "data and clusters of the released commits, built from the history", upgrade),
-    Step::new("random", "the tests of `cargo test` and `cargo verify` with a random seed", random),
+    Step::new("random", "the unit tests and the modules that use a seed, with a random one", random),
     Step::new("presence", "200 processes through faults, then 100 are killed", || {
         soak("data_plane", "presence::fleet", &[("CALLBOARD_PRESENCE", "200")])
     }),
@@ -111,8 +112,19 @@ fn random() -> Outcome {
     prepare((INSTALL.run)())?;
     let drawn = std::env::var(seed::VARIABLE).unwrap_or_else(|_| fastrand::u32(..).to_string());
     println!("   `{}={drawn} cargo verify long random` repeats this run", seed::VARIABLE);
-    let mut command = nextest::command(Build::Debug, &format!("not {}", nextest::LONG))?;
+    let filter = format!("(kind(lib) or test(/^({})::/)) and not {}", seeded_modules().join("|"), nextest::LONG);
+    let mut command = nextest::command(Build::Debug, &filter)?;
     nextest::run(command.arg("--run-ignored=all").env(seed::VARIABLE, &drawn).env("PROPTEST_RNG_SEED", &drawn))
+}
+
+/// The modules of test binaries that read the seed, such as `linear::live` for `tests/cluster/linear/live.rs`.
+fn seeded_modules() -> Vec<String> {
+    let module = |path: &str| {
+        let (binary, file) = path.split_once("tests/")?.1.split_once('/')?;
+        (binary != "src").then(|| file.trim_end_matches(".rs").trim_end_matches("/mod").replace('/', "::"))
+    };
+    let is_seeded = |text: &str| text.contains("seed()") || text.contains("proptest");
+    sources("rs").iter().filter(|(_, text)| is_seeded(text)).filter_map(|(path, _)| module(path)).collect()
 }
 
 /// Runs the tests of a binary whose names contain `name`, with optimized programs and one at a time. The variables
@@ -134,4 +146,17 @@ fn packages() -> Outcome {
 fn simulate(arguments: &[&str]) -> Outcome {
     let mut command = cargo(&["run", "--quiet", "--profile", "simulation", "--package", "callboard-simulator"]);
     Ok(run(command.args(["--features", "bugs", "--"]).args(arguments).stdout(Stdio::inherit()))?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn modules_that_read_the_seed_are_found() {
+        let modules = seeded_modules();
+        for module in ["linear::live", "api::blocking", "gray_failures"] {
+            assert!(modules.iter().any(|found| found == module), "{module}: {modules:?}");
+        }
+    }
 }
