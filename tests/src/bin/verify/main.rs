@@ -17,10 +17,13 @@ mod steps;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use step::{Outcome, Stop};
+use step::{Outcome, Step, Stop};
 
 /// The name, outcome and duration of a step.
 type Report<'a> = (&'a str, Outcome, Duration);
+
+/// Long steps that scripts may also name without `long`.
+const ALIASES: [&str; 3] = ["features", "fuzz-targets", "semver"];
 
 fn main() -> ExitCode {
     let mut arguments = std::env::args().skip(1).peekable();
@@ -35,6 +38,9 @@ fn main() -> ExitCode {
         }
         return ExitCode::SUCCESS;
     }
+    let is_named = |step: &Step| names.iter().any(|name| name == step.name);
+    let aliased = long::STEPS.iter().filter(|step| !is_long && ALIASES.contains(&step.name) && is_named(step));
+    let steps: Vec<&Step> = steps.iter().chain(aliased).collect();
     let suites: Vec<&String> = names.iter().filter(|name| steps.iter().all(|step| step.name != *name)).collect();
     if let Some(unknown) = suites.iter().find(|name| is_long || !name.chars().all(|c| c.is_alphanumeric() || c == '_'))
     {
@@ -45,7 +51,7 @@ fn main() -> ExitCode {
     let reports: Vec<Report<'_>> = std::thread::scope(|scope| {
         // The installation mostly waits for downloads, so a full run starts it beside the lints. It ends before any test starts.
         let mut installing = names.is_empty().then(|| scope.spawn(steps::INSTALL.run));
-        let wanted = steps.iter().filter(|step| names.is_empty() || names.iter().any(|name| name == step.name));
+        let wanted = steps.iter().filter(|step| names.is_empty() || is_named(step));
         let wanted = wanted.map(|step| match installing.take_if(|_| step.name == steps::INSTALL.name) {
             Some(thread) => run(step.name, step.about, || thread.join().expect("the installation does not panic")),
             None => run(step.name, step.about, step.run),
