@@ -59,6 +59,8 @@ impl World {
             let settings = json!({
                 "primary_datacenter": "dc1", "retry_join_wan": [networks[0].far], "tls": tls(folder.path(), name, "server"),
                 "acl": {"enabled": true, "default_policy": "deny", "tokens": tokens},
+                // Each server has a network of its own. A join address without a port stands for this one.
+                "ports": {"serf_wan": 8302},
             });
             let flags = ["-server", "-bootstrap", "-datacenter", name, "-dns-port", "8600", "-http-port", "8500"];
             let mut member = Member::at(
