@@ -57,7 +57,8 @@ pub(super) fn a_released_client_agent_goes_on_beside_decisions(release: &str) {
     wait_for("after a full sync", &server.http, &["ghost"], &[]);
     wait_for("after a full sync", &old.http, &["web"], &["5 drained"]);
     let compared = old.get("/v1/agent/service/web").expect("the agent has the service");
-    assert_eq!(compared["Weights"]["Passing"], 1, "the agent finds nothing to repair");
+    // An agent that knows no decisions must get the registered weight, or it would register again.
+    assert_eq!(compared["Weights"]["Passing"], if release == "ed799add" { 5 } else { 1 });
 }
 
 pub(super) fn servers_that_cannot_read_secrets_get_hashes(release: &str) {

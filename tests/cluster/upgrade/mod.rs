@@ -1,7 +1,8 @@
-//! Upgrades from each released commit, with its real binary. `cargo verify long upgrade` builds these and runs the tests.
+//! Upgrades from each released commit, with its real binaries. `cargo verify long upgrade` builds these and runs the tests.
 //!
 //! A case is a function of the commit. The macro makes a test of each case for each release.
 
+mod cache;
 mod data;
 mod datacenters;
 mod mixed;
@@ -18,6 +19,7 @@ macro_rules! release {
     ($name:ident, $commit:expr $(, $file:ident :: $case:ident)*) => {
         mod $name {
             release!(@tests $commit,
+                cache::cached_instances_are_called,
                 data::every_table_survives_in_the_data_directory_and_in_a_snapshot,
                 mixed::a_released_client_agent_goes_on_beside_decisions,
                 mixed::rollback_and_restore_work_beside_a_released_server,
@@ -48,6 +50,7 @@ release!(from_5d1e73a, super::RELEASES[1], mixed::no_decision_is_stored_beside_a
 release!(
     from_ed799add,
     super::RELEASES[2],
+    cache::cached_rules_are_followed,
     data::decisions_and_history_survive_in_the_data_directory_and_in_a_snapshot,
     datacenters::links_and_copies_survive_while_the_other_datacenter_is_away
 );

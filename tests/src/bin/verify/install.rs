@@ -13,6 +13,9 @@ use callboard_tests::tools::{self, Source, Tool};
 
 use crate::step::{Outcome, missing, run};
 
+/// The target directory of the tools that Cargo builds.
+const TARGET: &str = "target/tools";
+
 /// A program, and the Debian package that contains it.
 pub(crate) type Package = (&'static str, &'static str);
 
@@ -88,26 +91,38 @@ fn install(tool: &Tool, directory: &Path) -> Result<(), String> {
         Source::MavenProject(project) => maven(project, "package", "output"),
         Source::MavenLibraries(project) => maven(project, "dependency:copy-dependencies", "outputDirectory"),
         Source::CargoProject(project) => run(cargo_install(directory).args(["--path", project])),
-        Source::Commit(commit) => control_node(commit, directory),
+        Source::Commit(commit) => release(commit, directory),
     }
 }
 
 /// Compiling these programs takes far longer than running them, so they are not optimized, whatever their own profiles say.
-fn cargo_install(directory: &Path) -> Command {
-    let mut command = cargo(&["install", "--quiet", "--locked", "--debug", "--target-dir", "target/tools", "--root"]);
-    command.arg(directory).args(["--config", "profile.dev.package.'*'.opt-level=0"]);
+fn unoptimized(subcommand: &str) -> Command {
+    let mut command = cargo(&[subcommand, "--quiet", "--locked", "--profile", "dev", "--target-dir", TARGET]);
+    command.args(["--config", "profile.dev.package.'*'.opt-level=0"]);
     command.env("CARGO_PROFILE_DEV_DEBUG", "0").env("CARGO_INCREMENTAL", "0");
     command
 }
 
-/// Builds the control node of a commit of this repository.
-fn control_node(commit: &str, directory: &Path) -> Result<(), String> {
+fn cargo_install(directory: &Path) -> Command {
+    let mut command = unoptimized("install");
+    command.arg("--root").arg(directory);
+    command
+}
+
+/// Builds the control node and the sidecar of a commit of this repository, together so that they share their libraries.
+fn release(commit: &str, directory: &Path) -> Result<(), String> {
     let sources = tempfile::tempdir().map_err(|error| format!("creating a temporary directory: {error}"))?;
     let archive = sources.path().join("sources.tar");
     run(Command::new("git").current_dir(workspace()).args(["archive", commit, "--output"]).arg(&archive))?;
     // The releases share a target directory. `-m` gives the files the current time, so that cargo sees them as changed.
     run(Command::new("tar").current_dir(&sources).arg("-xmf").arg(&archive))?;
-    run(cargo_install(directory).arg("--path").arg(sources.path().join("control")))
+    let packages = ["--package", "callboard-control", "--package", "callboard-sidecar"];
+    run(unoptimized("build").args(packages).arg("--manifest-path").arg(sources.path().join("Cargo.toml")))?;
+    let (built, installed) = (workspace().join(TARGET).join("debug"), directory.join("bin"));
+    let copy = |program| fs::copy(built.join(program), installed.join(program)).map(drop);
+    fs::create_dir(&installed)
+        .and_then(|()| ["callboard", "callboard-sidecar"].into_iter().try_for_each(copy))
+        .map_err(|error| format!("copying the programs of {commit}: {error}"))
 }
 
 /// Installs the Debian package of each program that is missing.

@@ -25,7 +25,7 @@ pub(crate) const STEPS: &[Step] = &[
     }),
     Step::new("semver", "programs written for the released interfaces still compile", semver::check),
     INSTALL,
-    Step::new("upgrade", "data and clusters of the released commits, built from the history", upgrade),
+    Step::new("upgrade", "data, caches and clusters of the released commits, built from the history", upgrade),
     Step::new("random", "the unit tests and the modules that use a seed, with a random one", random),
     Step::new("presence", "200 processes through faults, then 100 are killed", || {
         soak("data_plane", "presence::fleet", &[("CALLBOARD_PRESENCE", "200")])
