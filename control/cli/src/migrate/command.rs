@@ -69,9 +69,7 @@ pub(crate) async fn import(import: Import) -> CommandResult {
             RegistryContents::parse(&text).map_err(wrong)?
         }
     };
-    for key in source.of(RowKind::Key).iter().map(|(key, _)| key).filter(|key| !key.starts_with(&import.prefix)) {
-        source.remove(RowKind::Key, key);
-    }
+    source.keep_keys_under(&import.prefix);
     let mut reader = Reader::new(&api, &import.prefix);
     let target = read_target(&mut reader, &source).await?;
     let source = source.without_nodes(&target.agents);

@@ -196,6 +196,11 @@ impl RegistryContents {
         self.rows.remove(&(noun, name.to_owned()));
     }
 
+    /// Removes the keys without a prefix.
+    pub(crate) fn keep_keys_under(&mut self, prefix: &str) {
+        self.rows.retain(|(noun, name), _| *noun != RowKind::Key || name.starts_with(prefix));
+    }
+
     /// The names and contents of the rows of a kind.
     pub(crate) fn of(&self, noun: RowKind) -> Vec<(String, Value)> {
         let rows = self.rows.range((noun, String::new())..).take_while(|((kind, _), _)| *kind == noun);
