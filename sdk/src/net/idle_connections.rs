@@ -55,11 +55,13 @@ struct KeyConnections<B> {
 struct IdleConnection<B> {
     sender: Http1Sender<B>,
     since: Instant,
+    /// The limit that follows from the server's `Keep-Alive`.
+    keep_alive: Option<Duration>,
 }
 
 /// The result of looking for an idle connection.
 pub(super) enum Reuse<B> {
-    Ready(Http1Sender<B>),
+    Ready(Http1Sender<B>, Option<Duration>),
     /// There are connections, but none is ready for a request yet.
     Busy,
     None,
@@ -118,16 +120,16 @@ impl<K: Copy + Eq + Hash, B> IdleConnections<K, B> {
         Ok(((Arc::clone(&self.open), Arc::clone(&key.open)), Arc::clone(&key.opening)))
     }
 
-    /// Takes the connection that was used last, and drops closed ones on the way.
+    /// Takes the connection that was used last, and drops closed and expired ones on the way.
     pub(super) fn take(&self, key: K) -> Reuse<B> {
         let mut keys = self.keys.lock();
         let Some(key) = keys.get_mut(&key) else { return Reuse::None };
         for position in (0..key.idle.len()).rev() {
-            let sender = &key.idle[position].sender;
-            if sender.is_closed() {
+            let IdleConnection { ref sender, since, keep_alive } = key.idle[position];
+            if sender.is_closed() || keep_alive.is_some_and(|max| since.elapsed() >= max) {
                 key.idle.remove(position);
             } else if sender.is_ready() {
-                return Reuse::Ready(key.idle.remove(position).sender);
+                return Reuse::Ready(key.idle.remove(position).sender, keep_alive);
             }
         }
         if key.idle.is_empty() { Reuse::None } else { Reuse::Busy }
@@ -173,7 +175,7 @@ impl<K: Copy + Eq + Hash, B> IdleConnections<K, B> {
 
 impl<K: Copy + Eq + Hash + Send + 'static, B: Send + 'static> IdleConnections<K, B> {
     /// Keeps a connection for the next request.
-    pub(super) fn put(self: &Arc<Self>, key: K, sender: Http1Sender<B>) {
+    pub(super) fn put(self: &Arc<Self>, key: K, sender: Http1Sender<B>, keep_alive: Option<Duration>) {
         if self.settings.idle_timeout.is_zero() {
             return;
         }
@@ -183,7 +185,7 @@ impl<K: Copy + Eq + Hash + Send + 'static, B: Send + 'static> IdleConnections<K,
             if idle.len() >= self.settings.idle_max {
                 return;
             }
-            idle.push(IdleConnection { sender, since: Instant::now() });
+            idle.push(IdleConnection { sender, since: Instant::now(), keep_alive });
         }
         self.keep_sweeping();
     }

@@ -9,6 +9,7 @@ use std::fmt;
 use std::hash::Hash;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::connect::{self, ConnectError, ConnectionCount, Http1Sender};
 use super::dialer::Stream;
@@ -75,7 +76,7 @@ impl<K: Copy + Eq + Hash + Send + 'static, B: RequestBody> Pool<K, B> {
             found = self.shared.take(key);
         }
         match found {
-            Reuse::Ready(sender) => Ok(self.http1(key, sender, true)),
+            Reuse::Ready(sender, keep_alive) => Ok(self.http1(key, sender, keep_alive, true)),
             Reuse::Busy | Reuse::None => self.lease_fresh(key, authority, socket, bounds).await,
         }
     }
@@ -99,7 +100,7 @@ impl<K: Copy + Eq + Hash + Send + 'static, B: RequestBody> Pool<K, B> {
         let (stream, count, opening) = Box::pin(self.open(key, authority, socket, bounds)).await?;
         let sender = Box::pin(connect::http1(stream, authority, count)).await?;
         drop(opening);
-        Ok(self.http1(key, sender, false))
+        Ok(self.http1(key, sender, None, false))
     }
 
     async fn lease_shared(
@@ -152,8 +153,14 @@ impl<K: Copy + Eq + Hash + Send + 'static, B: RequestBody> Pool<K, B> {
         Ok((stream, count, opening))
     }
 
-    fn http1(&self, key: K, sender: Http1Sender<B>, reused: bool) -> PooledConnection<K, B> {
-        PooledConnection { sender: Sender::Http1 { sender, key, pool: Arc::clone(&self.shared) }, reused }
+    fn http1(
+        &self,
+        key: K,
+        sender: Http1Sender<B>,
+        keep_alive: Option<Duration>,
+        reused: bool,
+    ) -> PooledConnection<K, B> {
+        PooledConnection { sender: Sender::Http1 { sender, key, pool: Arc::clone(&self.shared), keep_alive }, reused }
     }
 
     /// Returns the number of open connections: in use, idle or being opened.

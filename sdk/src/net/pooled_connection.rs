@@ -3,20 +3,24 @@
 use std::fmt;
 use std::hash::Hash;
 use std::sync::Arc;
+use std::time::Duration;
 
-use http::{Request, Response};
+use http::{HeaderMap, HeaderName, Request, Response};
 use hyper::body::Incoming;
 use hyper::client::conn::http2;
 
 use super::connect::Http1Sender;
+use super::header_scan::find_header;
 use super::idle_connections::IdleConnections;
 use super::pool_settings::Protocol;
 use super::replay_body::ReplayBody;
 use super::request_body::RequestBody;
 use super::shared_connections::Stream;
 
+static KEEP_ALIVE: HeaderName = HeaderName::from_static("keep-alive");
+
 pub(super) enum Sender<K, B> {
-    Http1 { sender: Http1Sender<B>, key: K, pool: Arc<IdleConnections<K, B>> },
+    Http1 { sender: Http1Sender<B>, key: K, pool: Arc<IdleConnections<K, B>>, keep_alive: Option<Duration> },
     Http2 { sender: http2::SendRequest<ReplayBody<B>>, stream: Stream },
 }
 
@@ -64,7 +68,10 @@ impl<K: Copy + Eq + Hash + Send + 'static, B: RequestBody> PooledConnection<K, B
     /// [`SendError`] when the connection closed or broke before the response headers were complete.
     pub async fn send(&mut self, request: Request<ReplayBody<B>>) -> Result<Response<Incoming>, SendError<B>> {
         let sent = match &mut self.sender {
-            Sender::Http1 { sender, .. } => sender.try_send_request(request).await,
+            Sender::Http1 { sender, keep_alive, .. } => {
+                let sent = sender.try_send_request(request).await;
+                sent.inspect(|response| *keep_alive = announced_keep_alive(response.headers()).or(*keep_alive))
+            }
             Sender::Http2 { sender, .. } => sender.try_send_request(request).await,
         };
         sent.map_err(|mut error| SendError { request: error.take_message().map(Box::new), cause: error.into_error() })
@@ -80,8 +87,37 @@ impl<K: Copy + Eq + Hash + Send + 'static, B: RequestBody> PooledConnection<K, B
 
     /// Returns the connection to the pool. Call it when the response has been read to its end.
     pub fn give_back(self) {
-        if let Sender::Http1 { sender, key, pool } = self.sender {
-            pool.put(key, sender);
+        if let Sender::Http1 { sender, key, pool, keep_alive } = self.sender {
+            pool.put(key, sender, keep_alive);
+        }
+    }
+}
+
+/// Returns how long a connection may be idle by `Keep-Alive: timeout=N`: a second less, and at least half, because a
+/// request that meets the server's close cannot be repeated safely.
+fn announced_keep_alive(headers: &HeaderMap) -> Option<Duration> {
+    let mut parameters =
+        find_header(headers, &KEEP_ALIVE)?.to_str().ok()?.split([',', ';']).filter_map(|it| it.split_once('='));
+    let (_, seconds) = parameters.find(|(name, _)| name.trim().eq_ignore_ascii_case("timeout"))?;
+    let timeout = Duration::from_secs(seconds.trim().trim_matches('"').parse().ok()?);
+    Some(timeout.saturating_sub(Duration::from_secs(1)).max(timeout / 2))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_connection_is_given_up_before_the_announced_timeout() {
+        for (value, millis) in [
+            ("timeout=5, max=100", Some(4000)),
+            ("max=9,Timeout = \"1\"", Some(500)),
+            ("timeout=0", Some(0)),
+            ("timeout=x", None),
+            ("300", None),
+        ] {
+            let headers = HeaderMap::from_iter([(KEEP_ALIVE.clone(), value.parse().unwrap())]);
+            assert_eq!(announced_keep_alive(&headers), millis.map(Duration::from_millis), "{value}");
         }
     }
 }
