@@ -35,7 +35,7 @@ pub fn example(name: &str) -> PathBuf {
 /// The commits that count as released, oldest first.
 pub const RELEASES: [&str; 3] = ["6f27ba6", "5d1e73a", "ed799add"];
 
-/// The control node of a released commit, which `cargo verify long upgrade` builds.
+/// The control node and the sidecar of a released commit, which `cargo verify long upgrade` builds.
 #[must_use]
 pub const fn release(commit: &'static str) -> Tool {
     Tool::new("callboard", Source::Commit(commit))

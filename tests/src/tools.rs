@@ -90,7 +90,7 @@ pub enum Source {
     MavenLibraries(&'static str),
     /// The programs of a Cargo project.
     CargoProject(&'static str),
-    /// The control node of a commit of this repository.
+    /// The control node and the sidecar of a commit of this repository.
     Commit(&'static str),
 }
 

@@ -141,7 +141,7 @@ pub fn listen(exec: Exec, mut calls: mpsc::Receiver<UserEvent>, stop: Cancellati
         if exec.acl.fallback() == Fallback::Allow {
             warn!(
                 "remote execution is enabled (disable_remote_exec = false) and no ACL restricts it: any client of the HTTP \
-             API of any node can run commands on this host"
+                 API of any node can run commands on this host"
             );
         }
         let jobs = TaskTracker::new();
