@@ -8,6 +8,7 @@ use crate::config_entry::{FailoverTarget, InvalidEntry, POLICIES, ServiceResolve
 const SPILL: &str = "callboard-spill-";
 const ORDER: &str = "callboard-failover-";
 const POLICY: &str = "callboard-policy-";
+const STRICT: &str = "callboard-strict-subsets";
 /// The default time in which all calls return.
 const RETURN_SECONDS: u32 = 30;
 
@@ -122,6 +123,32 @@ fn setting<'a>(resolver: &'a ServiceResolver, prefix: &str, name: &str) -> Optio
     resolver.meta.iter().find(|(key, _)| is_meant(key)).map(|(_, value)| value.as_str())
 }
 
+/// Returns whether a subset keeps its share of a split while it has no usable instance.
+#[must_use]
+pub fn has_strict_subsets(resolver: &ServiceResolver) -> bool {
+    resolver.meta.get(STRICT).is_some_and(|value| value == "true")
+}
+
+/// Gives the share of each part of a split that is not served to the served parts that may stand in for it, in proportion.
+/// `may_stand_in` gets the served part first.
+pub fn without_unserved<T: Copy>(
+    parts: &[(T, f64)],
+    is_served: impl Fn(T) -> bool,
+    may_stand_in: impl Fn(T, T) -> bool,
+) -> Vec<(T, f64)> {
+    let mut shares = parts.to_vec();
+    for (at, &(part, share)) in parts.iter().enumerate().filter(|(_, (part, _))| !is_served(*part)) {
+        let weights =
+            parts.iter().map(|&(other, share)| if is_served(other) && may_stand_in(other, part) { share } else { 0.0 });
+        let total: f64 = weights.clone().sum();
+        if total > 0.0 {
+            shares[at].1 = 0.0;
+            shares.iter_mut().zip(weights).for_each(|((_, other), weight)| *other += share * weight / total);
+        }
+    }
+    shares
+}
+
 /// Returns the name of the policy among the instances in a datacenter; empty if the resolver has none.
 #[must_use]
 pub fn policy<'a>(resolver: &'a ServiceResolver, datacenter: &str) -> &'a str {
@@ -177,6 +204,9 @@ pub(crate) fn validate(resolver: &ServiceResolver) -> Result<(), InvalidEntry> {
             Some("instances") => number(1, 1_000_000),
             Some("return-seconds") => number(0, 86_400),
             Some(_) => Some(format!("is unknown; {SPILL} is followed by below, instances or return-seconds")),
+            None if key == STRICT && value.parse::<bool>().is_err() => {
+                Some(format!("must be true or false, but is {value:?}"))
+            }
             None if key == ORDER || key == POLICY => Some("must end with the name of a datacenter".to_owned()),
             None if key.starts_with(ORDER) && resolver.redirect.is_some() => Some("excludes Redirect".to_owned()),
             None if key.starts_with(ORDER) && !value.split_terminator(',').map(str::trim).all(is_datacenter) => {

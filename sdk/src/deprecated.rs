@@ -276,7 +276,13 @@ pub(crate) mod catalog {
             self.probe_pool()
         }
 
-        /// Ejects outliers if their interval is over.
+        /// Returns 0, because an outlier is ejected when its call ends.
+        #[deprecated(since = "0.6.0", note = "outliers are ejected without it")]
+        pub fn eject_outliers(&self) -> usize {
+            0
+        }
+
+        /// As [`Self::eject_outliers`].
         #[doc(hidden)]
         #[deprecated(since = "0.3.1", note = "renamed to `eject_outliers`")]
         pub fn sweep(&self) -> usize {
@@ -306,7 +312,30 @@ pub(crate) mod endpoint {
         }
     }
 
+    #[deprecated(since = "0.6.0", note = "read the counters of `EndpointStats`")]
+    #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+    pub struct Tally {
+        pub successes: u32,
+        pub failures: u32,
+    }
+
+    impl Tally {
+        #[must_use]
+        pub fn total(self) -> u64 {
+            u64::from(self.successes) + u64::from(self.failures)
+        }
+    }
+
     impl EndpointStats {
+        /// Takes the counts since they were last taken.
+        #[doc(hidden)]
+        #[deprecated(since = "0.6.0", note = "read `calls` and `failures`")]
+        #[must_use]
+        pub fn take_tally(&self) -> Tally {
+            let (successes, failures) = self.take_counts();
+            Tally { successes, failures }
+        }
+
         /// Returns the part that picks read.
         #[doc(hidden)]
         #[deprecated(since = "0.3.1", note = "renamed to `load`")]
@@ -321,6 +350,39 @@ pub(crate) mod endpoint {
         #[must_use]
         pub fn is_aside(&self, now: u64) -> bool {
             self.is_ejected(now)
+        }
+    }
+}
+
+/// Former items of [`crate::peers`].
+pub(crate) mod peers {
+    use std::time::Duration;
+
+    use crate::ClientBuilder;
+
+    /// Has no effect.
+    #[deprecated(since = "0.6.0", note = "the registry shares its verdict on failing instances with all callers")]
+    #[derive(Clone, Debug, PartialEq)]
+    pub struct SharedEjection {
+        pub reporters_min: u32,
+        pub reporters_share: u32,
+        pub share_max: u32,
+        pub vote_max: Duration,
+        pub votes_max: usize,
+    }
+
+    impl Default for SharedEjection {
+        fn default() -> Self {
+            let vote_max = Duration::from_secs(300);
+            Self { reporters_min: 2, reporters_share: 20, share_max: 20, vote_max, votes_max: 16 }
+        }
+    }
+
+    impl ClientBuilder {
+        /// Has no effect: every client follows the registry's verdicts.
+        #[deprecated(since = "0.6.0", note = "the registry shares its verdict on failing instances with all callers")]
+        pub fn shared_ejection(self, _: SharedEjection) -> Self {
+            self
         }
     }
 }

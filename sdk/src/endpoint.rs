@@ -6,6 +6,8 @@
 
 mod clock;
 mod ejection;
+mod failure;
+mod history;
 mod latency;
 mod load;
 mod load_table;
@@ -16,24 +18,27 @@ mod probe_result;
 mod recent_calls;
 mod response_times;
 mod stats;
-mod tally;
+mod weight;
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
 pub use clock::Clock;
 pub use ejection::Ejection;
+pub(crate) use failure::{Class, Failure};
+pub(crate) use history::Evidence;
 pub use latency::Latency;
 pub use load::{EndpointLoad, Load, Report};
 pub(crate) use load_table::{LoadTable, NO_CELL};
 pub use outlier::Outliers;
-pub(crate) use outlier::find_outliers;
 pub(crate) use probe_pool::Offer;
+pub(crate) use stats::CallLabel;
 pub use stats::{EndpointKey, EndpointStats, Outcome};
+pub(crate) use weight::Weight;
 
 // Internals, public for programs written for earlier releases.
 #[doc(hidden)]
-pub use self::{ejection::EjectionState, probe_pool::ProbePool, tally::Tally};
+pub use self::{ejection::EjectionState, probe_pool::ProbePool};
 
 #[doc(hidden)]
 #[allow(deprecated)]
@@ -79,6 +84,8 @@ pub struct Endpoint {
     tags: Vec<String>,
     meta: BTreeMap<String, String>,
     pub(crate) proxied: Option<Box<Proxied>>,
+    /// Whether the registry says that several callers fail at it.
+    pub(crate) is_suspect: bool,
 }
 
 /// The instance behind a mesh proxy, on the same node.
@@ -118,6 +125,7 @@ impl Endpoint {
             tags: Vec::new(),
             meta: BTreeMap::new(),
             proxied: None,
+            is_suspect: false,
         }
     }
 

@@ -2,6 +2,9 @@
 //!
 //! A field that is added later needs a default, because processes and nodes are upgraded separately.
 
+mod failures;
+
+pub use failures::{CallRoute, FAILURE_TEXT_MAX, FAILURES_MAX, FailureCount, FailureLog};
 use serde::{Deserialize, Serialize};
 
 /// The time between two summaries of a process, unless the node asks for more, in milliseconds.
@@ -47,7 +50,8 @@ pub struct ServiceCalls {
     pub service: String,
     /// Attempts at its endpoints, and calls that found no endpoint.
     pub calls: u64,
-    /// The calls that failed: any 5xx, a server-side gRPC status, a refused or broken connection, or no endpoint.
+    /// The calls that failed: any 5xx, a server-side gRPC status, a refused or broken connection, a status that the
+    /// other endpoints do not give, a refusal by an intention or a rate limit, or no endpoint.
     pub errors: u64,
     /// The calls without a response: they timed out, or their caller cancelled them. Not part of `Errors`.
     pub unanswered: u64,
@@ -55,6 +59,9 @@ pub struct ServiceCalls {
     pub durations: Durations,
     /// The ejected and the most called endpoints; at most 256 in a summary.
     pub endpoints: Vec<EndpointCalls>,
+    /// The failed and unanswered calls by cause and route; at most 12 rows.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub failures: Vec<FailureCount>,
 }
 
 /// The calls to one endpoint.
@@ -74,6 +81,10 @@ pub struct EndpointCalls {
     pub errors: u64,
     /// The attempts that timed out or were cancelled before the response.
     pub unanswered: u64,
+    /// The attempts that count against the endpoint if its peers do not have them, such as those with status 404. Missing
+    /// if it is the sum of `Errors` and `Unanswered`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub bad: Option<u64>,
     /// The moving average of the time to a response, in microseconds; missing if no attempt succeeded.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub latency_us: Option<u32>,
@@ -94,7 +105,7 @@ pub enum EjectionCause {
     Failures,
     /// Outlier detection found it worse than the others.
     Outlier,
-    /// Enough other clients have ejected it.
+    /// The registry says that several callers fail at it.
     Peers,
     /// A cause of a later release.
     #[serde(other)]

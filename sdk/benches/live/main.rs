@@ -72,6 +72,7 @@ async fn run(options: Options) -> Result<(), Box<dyn Error>> {
         ("round robin", Policy::RoundRobin),
         ("p2c least request", Policy::LeastRequest { scan_max: 0 }),
         ("peak ewma", Policy::PeakEwma),
+        ("prequal, no probes", Policy::Prequal { probes: 0 }),
         ("prequal", Policy::PREQUAL),
     ];
     for (name, policy) in policies {

@@ -88,14 +88,13 @@ pub(crate) async fn enforce(ConnectInfo(caller): ConnectInfo<Caller>, mut reques
 }
 
 fn refuse(refusal: Refusal, is_grpc: bool) -> Response {
-    let text = refusal.to_string();
+    let (text, denied) = (refusal.to_string(), ("x-callboard-error", "denied"));
     match refusal {
         Refusal::Malformed => (StatusCode::BAD_REQUEST, text).into_response(),
         // The status is PERMISSION_DENIED.
-        _ if is_grpc => {
-            [("content-type", "application/grpc"), ("grpc-status", "7"), ("grpc-message", &text)].into_response()
-        }
-        _ => (StatusCode::FORBIDDEN, text).into_response(),
+        _ if is_grpc => [("content-type", "application/grpc"), ("grpc-status", "7"), ("grpc-message", &text), denied]
+            .into_response(),
+        _ => (StatusCode::FORBIDDEN, [denied], text).into_response(),
     }
 }
 

@@ -127,12 +127,9 @@ impl Balancer {
         balancer
     }
 
-    /// Does the work that depends on time: ejects outliers when their interval is over (see
-    /// [`Snapshot::eject_outliers`]) and updates the shares of zones. Call it about once a second.
+    /// Updates the shares of zones. Call it about once a second.
     pub fn tick(&self) {
-        let current = self.shared.current.load();
-        current.snapshot.eject_outliers();
-        if let Some(localities) = &current.localities {
+        if let Some(localities) = &self.shared.current.load().localities {
             localities.update_shares(true);
         }
     }
@@ -189,7 +186,9 @@ impl Balancer {
     /// [`NoEndpoint`] when the registry lists no endpoint that may be called, or the call has tried them all.
     #[inline]
     pub fn pick(&self, request: &PickRequest<'_>) -> Result<PickGuard, NoEndpoint> {
-        self.choose(request, |member| self.hold(Arc::clone(member)))
+        let mut picked = self.choose(request, |member| self.hold(Arc::clone(member)))?;
+        picked.label.key = request.hashed().filter(|_| self.policy().may_hash());
+        Ok(picked)
     }
 
     /// Picks as [`Self::pick`] does and passes the endpoint to `read`, without counting a call.

@@ -1,7 +1,8 @@
 //! Which endpoints a pick may return, where not all of a picker's set are allowed.
 //!
-//! A pick is filtered while an endpoint is ejected or in slow start, for a retry, and while the current picker was
-//! built for an earlier snapshot than the newest one. Used by `locality`; policies ask it through `PickContext`.
+//! A pick is filtered while an endpoint is ejected, has a lowered weight or is in slow start, for a retry, and while the
+//! current picker was built for an earlier snapshot than the newest one. Used by `locality`; policies ask it through
+//! `PickContext`.
 
 use std::sync::Arc;
 
@@ -15,14 +16,17 @@ use crate::endpoint::EndpointLoad;
 
 /// Makes the slow-start draw independent of other uses of a turn.
 const SLOW_START_SALT: u64 = 0x05EE_D0F5;
+/// The same for the draw against a weight.
+const WEIGHT_SALT: u64 = 0x05EE_D3E1;
 
 /// Says which ejections count.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum EjectionRule {
     /// Ejected endpoints are not picked.
     Respect,
-    /// Panic mode: too many are ejected, so those ejected for failed calls are picked again. Endpoints that refuse
-    /// connections stay out.
+    /// The same, but lowered weights do not count, because no other endpoint is left.
+    IgnoreWeights,
+    /// Panic mode or overload: only endpoints that refuse connections stay out.
     IgnoreSoft,
     /// Only ejected endpoints are left; calling one is better than calling none.
     IgnoreAll,
@@ -37,7 +41,7 @@ pub(super) struct Filter<'a> {
     /// The newest snapshot, where the set belongs to an earlier one.
     newest: Option<&'a Snapshot>,
     slow_start: Option<&'a SlowStartState>,
-    /// Decides about endpoints in slow start: the call's hash, or a random word.
+    /// Decides about endpoints in slow start or with a lowered weight: the call's hash, or a random word.
     salt: u64,
 }
 
@@ -64,10 +68,14 @@ impl<'a> Filter<'a> {
         let Some(load) = set.load(position) else { return false };
         let is_ejected = load.is_ejected(self.now) && !self.ignores_ejection(set, position);
         let is_held_back = self.slow_start.is_some_and(|state| !state.accepts(position, self.salt, self.now));
+        let is_light = self.rule == EjectionRule::Respect
+            && set
+                .stats(position)
+                .is_some_and(|stats| stats.weight(self.now) <= hash::fraction(self.salt ^ WEIGHT_SALT));
         let tried = request.tried();
         let is_tried = || set.stats(position).is_some_and(|stats| tried.contains(&stats.key()));
         let is_listed = || self.newest.is_none() || self.find(set, position).is_some();
-        !is_ejected && !is_held_back && (tried.is_empty() || !is_tried()) && is_listed()
+        !is_ejected && !is_light && !is_held_back && (tried.is_empty() || !is_tried()) && is_listed()
     }
 
     /// Returns the endpoint at a position of the set, as the newest snapshot lists it.
@@ -83,7 +91,7 @@ impl<'a> Filter<'a> {
     pub(super) fn ignores_ejection(&self, set: &EndpointSet, position: usize) -> bool {
         let is_healthy = || set.snapshot().weights().get(position).is_some_and(|weight| *weight > 0);
         match self.rule {
-            EjectionRule::Respect => false,
+            EjectionRule::Respect | EjectionRule::IgnoreWeights => false,
             EjectionRule::IgnoreSoft => is_healthy() && set.load(position).is_some_and(EndpointLoad::is_soft_ejection),
             EjectionRule::IgnoreAll => true,
         }

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use crate::catalog::Member;
-use crate::endpoint::{Endpoint, EndpointKey, EndpointStats, Outcome};
+use crate::endpoint::{CallLabel, Class, Endpoint, EndpointKey, EndpointStats, Failure, Outcome};
 
 /// Counts one call at an endpoint. Keep it until the call is over, its body included.
 #[derive(Debug)]
@@ -18,6 +18,7 @@ use crate::endpoint::{Endpoint, EndpointKey, EndpointStats, Outcome};
 pub struct PickGuard {
     member: Arc<Member>,
     progress: Progress,
+    pub(crate) label: CallLabel,
     /// Set when another attempt of the same call has its response.
     is_superseded: Option<Arc<AtomicBool>>,
 }
@@ -41,7 +42,7 @@ impl PickGuard {
         let begun = member.stats().clock().micros();
         member.stats().load().begin();
         member.stats().response_times().begin(begun);
-        Self { member, progress: Progress::Waiting(begun), is_superseded: None }
+        Self { member, progress: Progress::Waiting(begun), label: CallLabel::default(), is_superseded: None }
     }
 
     /// Returns the endpoint to call.
@@ -88,16 +89,33 @@ impl PickGuard {
     /// Records the outcome of the call at once, and its duration. A streaming call may record its response head, and later
     /// a failure of its body. A failure never makes the endpoint look faster.
     pub fn record(&mut self, outcome: Outcome) {
-        self.time(outcome == Outcome::Success);
-        self.stats().record(outcome);
+        self.end(outcome.failure());
+    }
+
+    /// As [`Self::record`], with the cause of a failure.
+    #[inline]
+    pub(crate) fn end(&mut self, failure: Option<Failure>) {
+        self.time(failure.is_none_or(|failure| failure.class().is_some_and(|class| class < Class::Silent)));
+        self.stats().record_end(failure, &self.label);
+    }
+
+    /// Records that the connection broke.
+    #[doc(hidden)]
+    pub fn record_broken(&mut self) {
+        self.end(Some(Failure::Broken));
+    }
+
+    /// Records that the client spoke and got nothing, which is a failure where other endpoints respond.
+    #[doc(hidden)]
+    pub fn record_silence(&mut self) {
+        self.end(Some(Failure::Silent));
     }
 
     /// Records that the call got no response in the time allowed. It counts as unanswered, and towards an ejection as a
     /// failure does. A guard that is dropped before the response counts as unanswered too, but counts against the
     /// endpoint only if calls to the service usually have their response by then.
     pub fn timed_out(&mut self) {
-        self.time(false);
-        self.stats().record_timeout();
+        self.end(Some(Failure::Timeout));
     }
 
     /// Notes that the caller does not need the response, so that the call will not count as unanswered.
@@ -142,13 +160,12 @@ impl PickGuard {
         self.stats().abandon();
         let Progress::Waiting(begun) = self.progress else { return self.time(true) };
         if !self.is_superseded.as_ref().is_some_and(|flag| flag.load(Relaxed)) {
-            self.stats().count_cancelled();
+            self.stats().count_cancelled(&self.label);
         }
         let (took, _) = self.since(begun);
         // A caller that gives up early, or panics, is no evidence of a slow endpoint.
         if self.stats().is_overdue(took) && !std::thread::panicking() {
-            self.time(false);
-            self.stats().record_overdue();
+            self.end(Some(Failure::Cancelled));
         } else {
             self.expect_no_response();
             self.stats().response_times().failed(took);

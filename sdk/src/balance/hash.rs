@@ -105,6 +105,12 @@ const fn log2_table() -> [u64; (1 << LOG2_TABLE_BITS) + 1] {
     table
 }
 
+/// Mixes a word into a number from 0 to below 1.
+#[inline]
+pub(crate) fn fraction(word: u64) -> f32 {
+    (mix(word) >> 40) as f32 / (1u32 << 24) as f32
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;

@@ -145,7 +145,8 @@ impl Localities {
         let first = self.zones.as_ref().map_or(0, |zones| zones.choose(request, counter));
         let locality = self.get(first);
         let is_newest = Arc::ptr_eq(newest, locality.set().snapshot());
-        if is_newest && request.tried().is_empty() && !newest.ejections().any() && !locality.is_in_slow_start() {
+        if is_newest && request.tried().is_empty() && !newest.ejections().any_avoided() && !locality.is_in_slow_start()
+        {
             return locality.pick(request, counter);
         }
         self.pick_filtered(first, (!is_newest).then_some(newest), request, counter)
@@ -171,16 +172,18 @@ impl Localities {
         let eligible = u64::from(snapshot.eligible_len());
         let healthy = eligible.saturating_sub(ejections.marked().into());
         let is_panic = healthy * 100 < eligible * u64::from(self.panic_threshold);
-        let usual = if is_panic { EjectionRule::IgnoreSoft } else { EjectionRule::Respect };
+        let usual =
+            if is_panic || ejections.is_overloaded() { EjectionRule::IgnoreSoft } else { EjectionRule::Respect };
         search(usual, counter).or_else(|| {
-            if !ejections.any() {
+            if !ejections.any_avoided() {
                 return None;
             }
             // The search took the same number of turns as the last one did, so the next turn would meet the same few
             // endpoints again and again: go on from a random place.
             let anywhere = AtomicU64::new(hash::mix(counter.peek()));
             let anywhere = PickCounter::exclusive(&anywhere);
-            search(EjectionRule::IgnoreSoft, anywhere).or_else(|| search(EjectionRule::IgnoreAll, anywhere))
+            let rules = [EjectionRule::IgnoreWeights, EjectionRule::IgnoreSoft, EjectionRule::IgnoreAll];
+            rules.into_iter().find_map(|rule| search(rule, anywhere))
         })
     }
 
@@ -195,7 +198,7 @@ impl Localities {
             let (mut weight, mut load) = (0.0, ZoneLoad::default());
             for (position, own) in set.weighted() {
                 let position = position as usize;
-                let Some(endpoint) = set.load(position).filter(|load| !load.is_ejected(now)) else { continue };
+                let Some(endpoint) = set.stats(position).filter(|stats| !stats.is_avoided(now)) else { continue };
                 weight += f64::from(own);
                 if let Some(zone) = zones.zone_of.get(position) {
                     zone_weights[*zone as usize] += f64::from(own);

@@ -79,7 +79,7 @@ impl<'a> PickContext<'a> {
     pub fn new(turns: &'a AtomicU64, set: &EndpointSet, request: &PickRequest<'_>) -> Self {
         let counter = PickCounter::shared(turns);
         let ejections = set.snapshot().ejections();
-        let is_filtered = !request.tried().is_empty() || ejections.any();
+        let is_filtered = !request.tried().is_empty() || ejections.any_avoided();
         let now = ejections.clock().coarse();
         let filter = is_filtered.then(|| Filter::new(EjectionRule::Respect, now, None, request, counter));
         Self { counter, filter }

@@ -14,10 +14,11 @@ use tokio::time::Instant;
 use tracing::Instrument as _;
 
 use super::attempt_log::OpenAttempt;
-use super::classify::{ResponseClassifier, record_failure};
+use super::classify::{Awaited, ResponseClassifier, record_failure};
 use super::deadline::Deadline;
 use super::fault::Fault;
 use super::normalize_request::{BoxedRequest, clone_head, clone_request, set_host};
+use super::plan::CallTarget;
 use super::transport::{Connection, Transport};
 use crate::balance::PickGuard;
 use crate::catalog::Member;
@@ -33,7 +34,7 @@ pub(super) type AttemptObserver<'a> = &'a (dyn Fn(&Arc<Member>) + Sync);
 pub(super) struct AttemptSettings<'a, T> {
     pub(super) transport: &'a T,
     pub(super) observer: Option<AttemptObserver<'a>>,
-    pub(super) bounds: Bounds,
+    pub(super) target: CallTarget<'a>,
     pub(super) classifier: ResponseClassifier,
     /// Whether the application set no `Host`, so that it changes with the endpoint.
     pub(super) sets_host: bool,
@@ -69,8 +70,7 @@ pub(super) struct AttemptResponse<B, C: Connection> {
     pub(super) picked: PickGuard,
     /// Whether the server refused the request because of its capacity bound, which is not a failure.
     pub(super) refused: bool,
-    /// Classifies the end of the response; none when the headers were sufficient.
-    pub(super) classifier: Option<ResponseClassifier>,
+    pub(super) awaited: Awaited,
     pub(super) resent: Resent,
     pub(super) begun: Instant,
 }
@@ -308,7 +308,13 @@ impl<T> AttemptSettings<'_, T> {
     where
         T: Transport<B>,
     {
-        let connecting = pin!(self.transport.connect(picked.member(), self.bounds, fresh));
+        let CallTarget { other_service, breaker, connect_timeout, .. } = self.target;
+        let bounds = Bounds {
+            connections: breaker.connections_max,
+            opening: breaker.pending_max,
+            connect_timeout: Some(connect_timeout),
+        };
+        let connecting = pin!(self.transport.connect(other_service, picked.member(), bounds, fresh));
         let (outcome, reason, cause): (_, _, Cause) = match within(limit, connecting).await {
             Ok(Ok(connection)) => return Ok(connection),
             // A limit of this client, which is not the endpoint's fault.
@@ -330,15 +336,10 @@ impl<T> AttemptSettings<'_, T> {
         resent: Resent,
     ) -> AttemptResponse<B, C> {
         if self.bounded && load::is_refusal(&sent.response) {
-            return AttemptResponse { sent, picked, refused: true, classifier: None, resent, begun };
+            return AttemptResponse { sent, picked, refused: true, awaited: Awaited::Nothing, resent, begun };
         }
-        let outcome = sent.undelivered.map(Undelivered::outcome).or_else(|| self.classifier.head(&sent.response));
-        match outcome {
-            Some(outcome) => picked.record(outcome),
-            None => picked.answered(),
-        }
-        let classifier = outcome.is_none().then_some(ResponseClassifier::Grpc);
+        let awaited = self.classifier.judge(&sent.response, sent.undelivered, &mut picked);
         sent.copy.take_if(|_| !self.repeatable && sent.undelivered.is_none());
-        AttemptResponse { sent, picked, refused: false, classifier, resent, begun }
+        AttemptResponse { sent, picked, refused: false, awaited, resent, begun }
     }
 }

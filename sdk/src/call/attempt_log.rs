@@ -12,8 +12,9 @@ use tracing::Instrument as _;
 
 use super::classify::record_failure;
 use super::deadline::Deadline;
-use super::plan::CallPlan;
+use super::plan::{CallPlan, CallTarget};
 use super::span::CallSpan;
+use super::target_weight::usable;
 use super::telemetry;
 use crate::balance::PickGuard;
 use crate::catalog::Member;
@@ -23,6 +24,9 @@ use crate::retry::{ATTEMPT, may_try_another};
 
 pub(crate) struct AttemptLog<'a> {
     plan: &'a CallPlan<'a>,
+    /// Where the next attempt goes, and the positions of the targets before it.
+    pub(super) target: CallTarget<'a>,
+    left: Vec<usize>,
     /// Whether each attempt has a connection of its own. Then one that sent nothing counts like any other.
     for_connections: bool,
     /// Attempts that count, and how many of them sent nothing.
@@ -67,6 +71,8 @@ impl<'a> AttemptLog<'a> {
         plan.destination.budget.deposit();
         let mut log = Self {
             plan,
+            target: plan.target,
+            left: Vec::new(),
             for_connections: false,
             count: 0,
             unsent: 0,
@@ -76,7 +82,7 @@ impl<'a> AttemptLog<'a> {
             budget_spent: false,
         };
         if plan.limits.deadline.is_some_and(|deadline| deadline.left().is_none()) {
-            let cause = plan.balancer.explain().unwrap_or_else(|| "it passed before anything was sent".into());
+            let cause = plan.target.balancer.explain().unwrap_or_else(|| "it passed before anything was sent".into());
             return Err(log.refuse(Reason::Deadline, cause));
         }
         Ok(log)
@@ -100,7 +106,7 @@ impl<'a> AttemptLog<'a> {
     /// Charges the retry budget for another attempt; false when it is exhausted.
     pub(super) fn charge_budget(&self) -> bool {
         let granted = self.plan.destination.budget.withdraw(std::time::Instant::now());
-        telemetry::retry(self.plan.balancer, granted);
+        telemetry::retry(self.target.balancer, granted);
         if !granted {
             self.plan.destination.stats.budget_refused();
         }
@@ -118,14 +124,14 @@ impl<'a> AttemptLog<'a> {
 
     /// Picks an endpoint that was not tried yet and is below its maximum of calls in flight.
     pub(crate) fn pick(&mut self) -> Option<PickGuard> {
-        let breaker = self.plan.breaker;
+        let breaker = self.target.breaker;
         let (max, what) = match self.for_connections {
             true => (breaker.connections_max.min(breaker.requests_max), "connections"),
             false => (breaker.requests_max, "requests in flight"),
         };
         loop {
             // `take_error` describes why no endpoint was available.
-            let picked = self.plan.balancer.pick(&self.plan.ask.without(&self.tried)).ok()?;
+            let picked = self.target.balancer.pick(&self.plan.ask.without(&self.tried)).ok()?;
             if picked.stats().in_flight() <= u64::from(max) {
                 return Some(picked);
             }
@@ -139,11 +145,34 @@ impl<'a> AttemptLog<'a> {
 
     /// Picks the endpoint of a retry; none when the call has failed.
     pub(crate) fn pick_again(&mut self) -> Option<PickGuard> {
-        self.grants_retry().then(|| self.pick())?.inspect(|_| self.plan.destination.stats.retried())
+        self.grants_retry().then(|| self.fail_over())?;
+        self.pick().inspect(|_| self.plan.destination.stats.retried())
+    }
+
+    /// Moves a call that could not be sent to the next target, if this one has no usable endpoint left or the call has
+    /// only one attempt left. Returns whether it did.
+    #[cold]
+    pub(super) fn fail_over(&mut self) -> bool {
+        let is_tried = |target| target == self.target.position || self.left.contains(&target);
+        let Some(next) = self.plan.next_target(is_tried).filter(|_| self.reason == Reason::Connect) else {
+            return false;
+        };
+        let unsent = if self.for_connections { 0 } else { self.unsent + 1 };
+        let snapshot = self.target.balancer.snapshot();
+        if may_try_another(self.plan.retry.attempts(), self.count + 1, unsent)
+            && usable(self.target.balancer, &snapshot).any(|stats| !self.tried.contains(&stats.key()))
+        {
+            return false;
+        }
+        // Keys are unique only within a service.
+        self.tried.clear();
+        self.left.push(std::mem::replace(&mut self.target, next).position);
+        true
     }
 
     /// Counts an attempt at an endpoint.
-    pub(super) fn begin(&mut self, picked: PickGuard) -> OpenAttempt {
+    pub(super) fn begin(&mut self, mut picked: PickGuard) -> OpenAttempt {
+        picked.label.route = self.plan.route;
         let span = self.plan.span.attempt(picked.endpoint(), self.count);
         self.count += 1;
         OpenAttempt { picked, span, begun: Instant::now(), number: self.count }
@@ -154,14 +183,15 @@ impl<'a> AttemptLog<'a> {
     pub(crate) async fn connect<T, F>(
         &mut self,
         mut next: Option<PickGuard>,
-        mut open: impl FnMut(Arc<Member>) -> F,
+        mut open: impl FnMut(CallTarget<'a>, Arc<Member>) -> F,
     ) -> Result<(T, OpenAttempt), Box<CallError>>
     where
         F: Future<Output = Result<T, (Outcome, Cause)>>,
     {
         while let Some(picked) = next.take() {
             let attempt = self.begin(picked);
-            let opening = pin!(open(Arc::clone(attempt.picked.member())).instrument(attempt.span.0.clone()));
+            let opening =
+                pin!(open(self.target, Arc::clone(attempt.picked.member())).instrument(attempt.span.0.clone()));
             match Deadline::within(self.plan.limits.deadline, opening).await {
                 Some(Ok(opened)) => return Ok((opened, attempt)),
                 Some(Err((outcome, cause))) => {
@@ -190,7 +220,7 @@ impl<'a> AttemptLog<'a> {
         (attempt.begun, attempt.took) = (open.begun - self.plan.begun, open.begun.elapsed());
         if reason != Reason::Status {
             open.span.failed(reason);
-            telemetry::attempt_failed(self.plan.balancer, &attempt);
+            telemetry::attempt_failed(self.target.balancer, &attempt);
         }
         self.record(open.picked.key(), attempt);
     }
@@ -222,7 +252,7 @@ impl<'a> AttemptLog<'a> {
     #[cold]
     pub(crate) fn take_error(&mut self) -> Box<CallError> {
         self.plan.failed(self.reason);
-        let balancer = self.plan.balancer;
+        let balancer = self.target.balancer;
         let snapshot = balancer.snapshot();
         Box::new(CallError {
             reason: self.reason,

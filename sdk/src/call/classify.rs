@@ -1,18 +1,21 @@
 //! Classifies responses: whether a response counts as a success or a failure of its endpoint.
 //!
-//! HTTP responses are classified by their headers. gRPC responses have their status in the trailers, or in the headers
-//! when there is no body.
+//! The head of an HTTP response can show a failure; a success also needs its body (`judged_body`). gRPC responses have
+//! their status in the trailers, or in the headers when there is no body.
 
 use http::header::CONTENT_TYPE;
-use http::{HeaderMap, Response};
+use http::{HeaderMap, Response, StatusCode};
 
 use crate::balance::PickGuard;
-use crate::endpoint::Outcome;
+use crate::endpoint::{Class, Failure, Outcome};
 use crate::error::Reason;
+use crate::load::Undelivered;
 use crate::net::find_header;
 
 /// The header or trailer with the status of a gRPC call.
 const GRPC_STATUS: &str = "grpc-status";
+/// gRPC's status for an error of unknown kind.
+const UNKNOWN: u8 = 2;
 
 /// The rules that tell a success from a failure.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
@@ -47,12 +50,68 @@ impl ResponseClassifier {
             outcome => outcome,
         }
     }
+
+    /// Records what the head of a response says about its endpoint, and returns what is still missing.
+    pub(crate) fn judge<B>(
+        self,
+        response: &Response<B>,
+        undelivered: Option<Undelivered>,
+        picked: &mut PickGuard,
+    ) -> Awaited {
+        let (status, headers) = (response.status(), response.headers());
+        if undelivered.is_some_and(|why| why.outcome() == Outcome::ConnectFailed) {
+            picked.record(Outcome::ConnectFailed);
+            return Awaited::Nothing;
+        }
+        picked.answered();
+        let is_grpc = self == ResponseClassifier::Grpc || is_grpc(headers);
+        match head_failure(status, headers, is_grpc) {
+            None if is_grpc && !headers.contains_key(GRPC_STATUS) => return Awaited::Status,
+            None if !is_grpc && status != StatusCode::SWITCHING_PROTOCOLS => return Awaited::Body,
+            // An endpoint that sheds load has failed, whichever status it gives.
+            Some(failure) if undelivered.is_some() && failure.class() != Some(Class::Failed) => {
+                picked.record(Outcome::Failed)
+            }
+            failure => picked.end(failure),
+        }
+        Awaited::Nothing
+    }
+}
+
+/// What has yet to arrive before a call is judged.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Awaited {
+    Nothing,
+    Body,
+    /// The trailers of gRPC.
+    Status,
+}
+
+/// Returns why the head of a response is not that of a success.
+fn head_failure(status: StatusCode, headers: &HeaderMap, is_grpc: bool) -> Option<Failure> {
+    match status.as_u16() {
+        ..300 | 304 => is_grpc.then(|| grpc_failure(headers).flatten())?,
+        status @ (403 | 429) => refusal(headers).or(Some(Failure::Status(status))),
+        // No gRPC server responds like this.
+        300..500 if is_grpc && !headers.contains_key(GRPC_STATUS) => Some(Failure::Grpc(UNKNOWN)),
+        status => Some(Failure::Status(status)),
+    }
+}
+
+/// Recognizes a refusal by an inbound port or a layer of the SDK.
+fn refusal(headers: &HeaderMap) -> Option<Failure> {
+    match headers.get("x-callboard-error")?.as_bytes() {
+        b"denied" => Some(Failure::Denied),
+        b"rate-limited" => Some(Failure::RateLimited),
+        _ => None,
+    }
 }
 
 /// Records an attempt that got no response: a timeout as unanswered, anything else as `outcome`.
 pub(super) fn record_failure(picked: &mut PickGuard, outcome: Outcome, reason: Reason) {
     match reason {
         Reason::Timeout | Reason::Deadline => picked.timed_out(),
+        _ if outcome == Outcome::Failed => picked.record_broken(),
         _ => picked.record(outcome),
     }
 }
@@ -65,15 +124,15 @@ pub fn is_grpc(headers: &HeaderMap) -> bool {
     kind.is_some_and(|rest| matches!(rest.first(), None | Some(b'+' | b';' | b' ')))
 }
 
+/// Reads the status of a gRPC call, if the headers have one.
+pub(super) fn grpc_failure(headers: &HeaderMap) -> Option<Option<Failure>> {
+    let status = headers.get(GRPC_STATUS)?.to_str().ok().and_then(|text| text.parse().ok()).unwrap_or(UNKNOWN);
+    Some((status != 0).then(|| refusal(headers).unwrap_or(Failure::Grpc(status))))
+}
+
 fn grpc(headers: &HeaderMap) -> Option<Outcome> {
-    let status = headers.get(GRPC_STATUS)?;
-    // Compared as text, so that a malformed status is a failure.
-    Some(match status.as_bytes() {
-        b"0" | b"1" | b"3" | b"5" | b"6" | b"7" | b"9" | b"10" | b"11" | b"12" | b"16" => Outcome::Success,
-        // Like status 429. Ejecting the instance would push the others over their limits too.
-        b"8" if headers.get("x-callboard-error").is_some_and(|kind| kind == "rate-limited") => Outcome::Success,
-        _ => Outcome::Failed,
-    })
+    let is_failed = grpc_failure(headers)?.and_then(Failure::class) == Some(Class::Failed);
+    Some(if is_failed { Outcome::Failed } else { Outcome::Success })
 }
 
 #[cfg(test)]

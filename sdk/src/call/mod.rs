@@ -17,6 +17,7 @@ mod destination;
 mod fault;
 mod hedge;
 mod histogram;
+mod judged_body;
 mod limit;
 mod limiter;
 #[cfg(feature = "tower")]
@@ -37,6 +38,7 @@ mod service;
 mod settings;
 mod span;
 mod stats;
+mod target_weight;
 mod tcp;
 mod telemetry;
 mod time_limits;
@@ -75,7 +77,11 @@ pub use time_limits::DefaultResponseTimeout;
 pub use trace_context::{TraceContext, TraceParent};
 
 #[cfg(feature = "tower")]
-pub(crate) use self::attempt_log::{AttemptLog, OpenAttempt};
+pub(crate) use self::{
+    attempt_log::{AttemptLog, OpenAttempt},
+    judged_body::JudgedBody,
+    plan::CallTarget,
+};
 #[cfg(any(feature = "reqwest", feature = "tower"))]
 pub(crate) use self::{
     destination::Destination,

@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use callboard_proto::api::traffic::CallRoute;
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Method, StatusCode, Uri};
 use tokio::time::Instant;
@@ -16,6 +17,7 @@ use super::span::CallSpan;
 use super::telemetry;
 use super::time_limits::TimeLimits;
 use crate::balance::{Balancer, PickRequest, hash};
+use crate::endpoint::Failure;
 use crate::error::Reason;
 use crate::load;
 use crate::retry::{ATTEMPT, RetryPolicy, is_retry};
@@ -41,22 +43,33 @@ pub(crate) enum Subject<'a> {
     Opaque(Option<IpAddr>),
 }
 
-/// The decisions that hold for all attempts of a call.
-pub(crate) struct CallPlan<'a> {
-    pub(super) destination: &'a Destination,
+/// The endpoints among which an attempt picks, with their limits.
+#[derive(Clone, Copy)]
+pub(crate) struct CallTarget<'a> {
+    /// Its position among the targets of the rules.
+    pub(super) position: usize,
     pub(crate) balancer: &'a Balancer,
     /// The service that gets the call, if it is not the called one.
     pub(super) other_service: Option<&'a Arc<str>>,
+    pub(super) breaker: BreakerSettings,
+    pub(crate) connect_timeout: Duration,
+}
+
+/// The decisions that hold for all attempts of a call.
+pub(crate) struct CallPlan<'a> {
+    pub(super) destination: &'a Destination,
+    /// Where the first attempt goes.
+    pub(crate) target: CallTarget<'a>,
+    settings: &'a HttpSettings,
+    pub(super) route: CallRoute,
     pub(super) ask: PickRequest<'a>,
     pub(crate) retry: &'a RetryPolicy,
     /// Whether the request may reach applications twice.
     pub(crate) repeatable: bool,
-    pub(super) breaker: BreakerSettings,
-    pub(crate) connect_timeout: Duration,
     pub(crate) limits: TimeLimits,
     pub(super) begun: Instant,
     pub(super) span: CallSpan,
-    chosen: Option<Chosen<'a>>,
+    chosen: Option<(&'a ResolvedRules, Chosen<'a>)>,
 }
 
 impl<'a> CallPlan<'a> {
@@ -76,13 +89,18 @@ impl<'a> CallPlan<'a> {
         let key = head.filter(|_| ask.hashed().is_none()).and_then(|head| head.extensions.get::<HashKey>());
         let mut plan = Self {
             destination,
-            balancer: &destination.balancer,
-            other_service: None,
+            target: CallTarget {
+                position: 0,
+                balancer: &destination.balancer,
+                other_service: None,
+                breaker: settings.breaker,
+                connect_timeout: settings.pool.connect_timeout,
+            },
+            settings,
+            route: head.map(|head| CallRoute::new(head.method.as_str(), head.uri.path())).unwrap_or_default(),
             ask: key.map_or(ask, |key| ask.with_hash(key.0)),
             retry: &settings.retry,
             repeatable: false,
-            breaker: settings.breaker,
-            connect_timeout: settings.pool.connect_timeout,
             limits,
             begun: Instant::now(),
             span: CallSpan::new(&destination.balancer, head),
@@ -102,7 +120,7 @@ impl<'a> CallPlan<'a> {
     }
 
     fn follow(&mut self, resolved: &'a ResolvedRules, subject: &mut Subject<'_>) {
-        let choose = |view: CallView<'_>| resolved.rules.choose(&view, self.ask.hashed(), resolved.next_turn());
+        let choose = |view: CallView<'_>| resolved.choose(&view, self.ask.hashed(), resolved.next_turn());
         let chosen = match subject {
             Subject::Request(head) => {
                 let source = head.extensions.get::<SourceAddress>().map(|source| source.0);
@@ -121,17 +139,32 @@ impl<'a> CallPlan<'a> {
                 source: *source,
             }),
         };
-        let (target, balancer) = resolved.healthy_target(&chosen);
-        self.balancer = balancer;
-        self.other_service = Some(&target.service).filter(|name| !name.eq_ignore_ascii_case(resolved.rules.service()));
+        self.target = self.target_at(resolved, resolved.healthy_target(&chosen));
         self.ask = chosen.hash.map_or(self.ask, |hash| self.ask.with_hash(hash));
         self.retry = chosen.action.retry.as_ref().unwrap_or(self.retry);
-        self.breaker.connections_max = self.breaker.connections_max.min(target.connections_max.unwrap_or(u32::MAX));
-        self.connect_timeout = target.connect_timeout.unwrap_or(self.connect_timeout);
-        if let Some(timeout) = chosen.action.timeout.or(target.request_timeout) {
+        if let Some(timeout) = chosen.action.timeout.or(resolved.rules.targets()[self.target.position].request_timeout)
+        {
             self.limits = self.limits.with_timeout(timeout);
         }
-        self.chosen = Some(chosen);
+        self.chosen = Some((resolved, chosen));
+    }
+
+    fn target_at(&self, resolved: &'a ResolvedRules, position: usize) -> CallTarget<'a> {
+        let (target, mut breaker) = (&resolved.rules.targets()[position], self.settings.breaker);
+        breaker.connections_max = breaker.connections_max.min(target.connections_max.unwrap_or(u32::MAX));
+        CallTarget {
+            position,
+            balancer: resolved.balancer(position),
+            other_service: Some(&target.service).filter(|name| !name.eq_ignore_ascii_case(resolved.rules.service())),
+            breaker,
+            connect_timeout: target.connect_timeout.unwrap_or(self.settings.pool.connect_timeout),
+        }
+    }
+
+    /// Returns the first usable target that may take this call and was not tried.
+    pub(super) fn next_target(&self, is_tried: impl Fn(usize) -> bool) -> Option<CallTarget<'a>> {
+        let (resolved, chosen) = self.chosen.as_ref()?;
+        resolved.alternatives(chosen).find(|target| !is_tried(*target)).map(|target| self.target_at(resolved, target))
     }
 
     /// Returns whether the request is repeated after a response, even if it was delivered.
@@ -146,7 +179,7 @@ impl<'a> CallPlan<'a> {
         self.destination.stats.answered(self.begun, status);
         telemetry::call_ended(&self.destination.balancer, self.begun);
         self.span.answered(status);
-        let changes = self.chosen.as_ref().filter(|chosen| chosen.changes_response());
+        let changes = self.chosen.as_ref().map(|(_, chosen)| chosen).filter(|chosen| chosen.changes_response());
         if let (Some(chosen), Some((_, headers))) = (changes, response) {
             chosen.change_response(headers);
         }
@@ -156,6 +189,10 @@ impl<'a> CallPlan<'a> {
     #[cold]
     pub(crate) fn failed(&self, reason: Reason) {
         self.destination.stats.failed(reason);
+        if matches!(reason, Reason::NoEndpoint | Reason::Overloaded) {
+            let failure = if reason == Reason::NoEndpoint { Failure::NoEndpoint } else { Failure::Overloaded };
+            self.destination.balancer.snapshot().ejections().failures.add(failure, &self.route);
+        }
         telemetry::call_ended(&self.destination.balancer, self.begun);
         self.span.failed(reason);
     }

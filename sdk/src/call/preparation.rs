@@ -13,7 +13,7 @@ use super::retry_loop::RetryLoop;
 use super::transport::Transport;
 use super::upstream::Upstream;
 use crate::error::{CallError, Reason};
-use crate::net::{Bounds, Protocol, RequestBody, has_header};
+use crate::net::{Protocol, RequestBody, has_header};
 use crate::retry::Advice;
 
 /// The maximum length of a body that is buffered because it is ready, in bytes.
@@ -52,11 +52,7 @@ impl<P> Upstream<P> {
         let settings = AttemptSettings {
             transport,
             observer,
-            bounds: Bounds {
-                connections: plan.breaker.connections_max,
-                opening: plan.breaker.pending_max,
-                connect_timeout: Some(plan.connect_timeout),
-            },
+            target: plan.target,
             classifier: self.classifier,
             sets_host,
             repeatable: plan.repeatable,

@@ -8,13 +8,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-use callboard_proto::spill::{Capacity, Spill};
+use callboard_proto::spill::{self, Capacity, Spill};
 use parking_lot::Mutex;
 
+use super::target_weight::TargetWeight;
 use crate::balance::{Balancer, BalancerSettings, EndpointFilter, Policy, hash};
 use crate::endpoint::Endpoint;
 use crate::error::Error;
-use crate::route::{Algorithm, Chosen, Rules, Subset, Target};
+use crate::route::{Action, Algorithm, CallView, Chosen, Rules, Subset, Target};
 use crate::watch::Watch;
 
 /// Watches a service by name.
@@ -65,6 +66,7 @@ struct ResolvedTarget {
     measured: Mutex<(u64, Capacity)>,
     // While it does not get all its calls: its last share, and the time of that in milliseconds.
     reduced: Mutex<Option<(f64, u64)>>,
+    judged: TargetWeight,
 }
 
 impl std::fmt::Debug for ResolvedRules {
@@ -89,6 +91,7 @@ impl ResolvedRules {
                 subset: target.subset.clone(),
                 measured: Mutex::default(),
                 reduced: Mutex::default(),
+                judged: TargetWeight::default(),
             })
         });
         let targets = targets.collect::<Result<_, Error>>()?;
@@ -124,17 +127,45 @@ impl ResolvedRules {
             let is_same = |old: &Target| old.service == rule.service && old.subset.as_ref().map(Subset::name) == subset;
             if let Some(old) = earlier.rules.targets().iter().position(is_same) {
                 *target.reduced.lock() = *earlier.targets[old].reduced.lock();
+                let now = target.balancer.snapshot().ejections().clock().coarse();
+                target.judged.weight.lower(earlier.targets[old].judged.weight.at(now), now);
             }
         }
     }
 
-    /// Returns the target of a call: the chosen one, or one of its failover.
-    pub(crate) fn healthy_target(&self, chosen: &Chosen<'_>) -> (&Target, &Balancer) {
-        let target = match self.keeps_all(chosen.target) {
+    /// As [`Rules::choose`], but a subset without a usable endpoint leaves its share of a split to the others.
+    #[must_use]
+    pub fn choose(&self, call: &CallView<'_>, hash: Option<u64>, turn: u64) -> Chosen<'_> {
+        self.rules.choose_among(call, hash, turn, |target| self.is_served(target))
+    }
+
+    /// Returns the position of each target of a route with the share that [`Self::choose`] gives it.
+    #[must_use]
+    pub fn split(&self, action: &Action) -> Vec<(usize, f64)> {
+        let written: Vec<(usize, f64)> = action.shares().collect();
+        let stands_in = |other, target| self.rules.may_stand_in(other, target);
+        spill::without_unserved(&written, |target| self.is_served(target), stands_in)
+    }
+
+    /// Returns the position of the target of a call: the chosen one, or one of its failover.
+    pub(crate) fn healthy_target(&self, chosen: &Chosen<'_>) -> usize {
+        match self.keeps_all(chosen.target) {
             true => chosen.target,
             false => Self::pick(&self.shares(chosen.target, &[]), chosen.hash.unwrap_or_else(|| fastrand::u64(..))),
-        };
-        (&self.rules.targets()[target], self.balancer(target))
+        }
+    }
+
+    /// Returns the usable targets that may take a call, in the order of preference.
+    pub(super) fn alternatives(&self, chosen: &Chosen<'_>) -> impl Iterator<Item = usize> {
+        let subsets = chosen.action.shares().map(|(other, _)| other);
+        let subsets = subsets.filter(|other| self.rules.may_stand_in(*other, chosen.target));
+        self.with_failover(chosen.target).chain(subsets).filter(|target| self.is_usable(*target))
+    }
+
+    /// Returns the share that a target keeps because its calls fail, and the failover target that gets the rest.
+    fn judge(&self, target: usize) -> Option<(f32, usize)> {
+        let failover = self.with_failover(target).skip(1).filter(|other| self.is_usable(*other));
+        self.targets[target].judged.judge(self.balancer(target), failover.map(|other| (other, self.balancer(other))))
     }
 
     /// Returns the target among [`Self::shares`] that gets the calls with a hash.
@@ -171,9 +202,15 @@ impl ResolvedRules {
         let now = snapshot.ejections().clock().exact();
         let ceiling =
             reduced.map_or(1.0, |(share, at)| spill.ceiling(share, Duration::from_millis(now.saturating_sub(at))));
-        let shares = spill.shares(&capacities, ceiling);
+        let mut shares = spill.shares(&capacities, ceiling);
         // A target that is not known yet has not failed.
         *reduced = (shares[0] < 1.0 && snapshot.generation() > 0).then_some((shares[0], now));
+        drop(reduced);
+        if let Some((weight, better)) = self.judge(target) {
+            let moved = shares[0] * f64::from(1.0 - weight);
+            shares[0] -= moved;
+            shares[self.with_failover(target).position(|other| other == better).unwrap_or(0)] += moved;
+        }
         self.with_failover(target).zip(shares).filter(|(_, share)| *share > 0.0).collect()
     }
 
@@ -195,14 +232,19 @@ impl ResolvedRules {
 
     /// Returns whether a target or one of its failover has a usable endpoint.
     fn is_served(&self, target: usize) -> bool {
-        self.with_failover(target).any(|other| self.has_room_for_all(other, &Spill::default()))
+        self.with_failover(target).any(|other| self.is_usable(other))
+    }
+
+    fn is_usable(&self, target: usize) -> bool {
+        self.has_room_for_all(target, &Spill::default())
     }
 
     /// Recognizes the usual case without allocating.
     fn keeps_all(&self, target: usize) -> bool {
         self.rules.targets()[target].failover.is_empty()
             || (self.has_room_for_all(target, &self.rules.spills[target])
-                && self.targets[target].reduced.lock().is_none())
+                && self.targets[target].reduced.lock().is_none()
+                && self.judge(target).is_none())
     }
 
     /// Visits the positions of the targets that get calls.
@@ -244,7 +286,7 @@ impl ResolvedRules {
 impl ResolvedTarget {
     fn capacity(&self, spill: &Spill) -> Capacity {
         let snapshot = self.balancer.snapshot();
-        let has_ejected = snapshot.ejections().any();
+        let has_ejected = snapshot.ejections().any_avoided();
         let (generation, known) = *self.measured.lock();
         if !has_ejected && generation == snapshot.generation() {
             return known;
@@ -252,7 +294,7 @@ impl ResolvedTarget {
         let (mut capacity, now) = (Capacity::default(), snapshot.ejections().clock().coarse());
         for member in snapshot.members().iter().filter(|member| self.counts(member.endpoint())) {
             let endpoint = member.endpoint();
-            let is_usable = !member.stats().is_ejected(now) && is_selected(&self.balancer, endpoint);
+            let is_usable = !member.stats().is_avoided(now) && is_selected(&self.balancer, endpoint);
             capacity.add(if is_usable { endpoint.weight_effective() } else { 0 }, endpoint.weight());
             // This runs for each call while endpoints are ejected, and without a threshold one usable endpoint decides.
             if has_ejected && !spill.has_threshold() && spill.room(&capacity) > 0.0 {

@@ -6,18 +6,18 @@ use std::task::{Context, Poll};
 use std::{fmt, io};
 
 use bytes::Bytes;
-use http::HeaderMap;
 use http_body::{Body, Frame, SizeHint};
 use http_body_util::{BodyExt, Collected};
 use tokio::time::{Sleep, sleep_until};
 
-use super::classify::ResponseClassifier;
+use super::classify::Awaited;
 use super::deadline::Deadline;
+use super::judged_body::JudgedBody;
 use super::limiter::Permit;
 use super::transport::Connection;
 use crate::balance::PickGuard;
 use crate::catalog::Member;
-use crate::endpoint::{Endpoint, EndpointKey, Outcome};
+use crate::endpoint::{Endpoint, EndpointKey};
 use crate::error::Error;
 use crate::net::{PooledConnection, RequestBody, Upload};
 
@@ -40,10 +40,8 @@ struct Parts<B, C: Connection> {
     // None after the deadline.
     incoming: Option<C::Body>,
     connection: Option<C>,
-    picked: Option<PickGuard>,
+    judged: Option<JudgedBody>,
     member: Arc<Member>,
-    // None when the outcome is already recorded.
-    classifier: Option<ResponseClassifier>,
     // The permit under the concurrency limit, if there is one.
     permit: Option<Permit>,
     // The request body, whose failure also ends the response.
@@ -52,21 +50,21 @@ struct Parts<B, C: Connection> {
 }
 
 impl<B: RequestBody, C: Connection> CallBody<B, C> {
-    /// `connection` is none when it cannot be reused after an upgrade, `classifier` when the headers were conclusive.
+    /// `connection` is none when it cannot be reused after an upgrade.
     pub(super) fn new(
         incoming: C::Body,
         connection: Option<C>,
         picked: PickGuard,
-        classifier: Option<ResponseClassifier>,
+        awaited: Awaited,
         permit: Option<Permit>,
         upload: Option<Upload<B>>,
         deadline: Option<Deadline>,
     ) -> Self {
         let has_ended = incoming.is_end_stream() && connection.is_some();
-        let (incoming, member) = (Some(incoming), Arc::clone(picked.member()));
+        let member = Arc::clone(picked.member());
+        let judged = Some(JudgedBody::new(picked, awaited, &incoming));
         let timer = BodyTimer { deadline, sleep: None };
-        let mut body =
-            Box::new(Parts { incoming, connection, picked: Some(picked), member, classifier, permit, upload, timer });
+        let mut body = Box::new(Parts { incoming: Some(incoming), connection, judged, member, permit, upload, timer });
         if has_ended {
             body.finish();
         }
@@ -131,6 +129,7 @@ impl<B: RequestBody, C: Connection> Parts<B, C> {
             }
         }
         self.incoming = None;
+        self.judged.iter_mut().for_each(JudgedBody::time_out);
         let late = io::Error::new(io::ErrorKind::TimedOut, "the deadline of the call passed before the response ended");
         Poll::Ready(Some(Err(C::body_error(late))))
     }
@@ -140,19 +139,10 @@ impl<B: RequestBody, C: Connection> Parts<B, C> {
     }
 
     fn finish(&mut self) {
-        self.record_end(None);
         if let Some(connection) = self.connection.take() {
             connection.give_back();
-            self.picked = None;
+            self.judged = None;
             self.permit = None;
-        }
-    }
-
-    /// Records the outcome at the end of the body, with or without trailers. Only the first call counts.
-    fn record_end(&mut self, trailers: Option<&HeaderMap>) {
-        let outcome = self.classifier.take().and_then(|classifier| classifier.end(trailers));
-        if let (Some(outcome), Some(picked)) = (outcome, &mut self.picked) {
-            picked.record(outcome);
         }
     }
 }
@@ -166,24 +156,18 @@ impl<B: RequestBody, C: Connection> Body for CallBody<B, C> {
     fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
         let this = &mut *self.get_mut().0;
         let frame = this.poll_in_time(cx);
-        if let Poll::Ready(Some(Ok(frame))) = &frame
-            && let Some(trailers) = frame.trailers_ref()
-        {
-            this.record_end(Some(trailers));
+        let is_end_stream = this.is_end_stream();
+        if let Some(judged) = &mut this.judged {
+            if matches!(frame, Poll::Ready(Some(Err(_)))) && this.upload.as_ref().is_some_and(Upload::has_failed) {
+                judged.excuse();
+            }
+            judged.observe(&frame, is_end_stream);
         }
         match &frame {
             Poll::Ready(None) => this.finish(),
             // Some readers check `is_end_stream` and never poll past the last frame.
-            Poll::Ready(Some(Ok(_))) if this.is_end_stream() => this.finish(),
-            Poll::Ready(Some(Err(_))) => {
-                let by_caller = this.upload.as_ref().is_some_and(Upload::has_failed);
-                if let Some(mut picked) = this.picked.take()
-                    && !by_caller
-                {
-                    picked.record(Outcome::Failed);
-                }
-                (this.connection, this.permit) = (None, None);
-            }
+            Poll::Ready(Some(Ok(_))) if is_end_stream => this.finish(),
+            Poll::Ready(Some(Err(_))) => (this.judged, this.connection, this.permit) = (None, None, None),
             Poll::Ready(Some(Ok(_))) | Poll::Pending => {}
         }
         frame

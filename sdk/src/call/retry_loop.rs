@@ -57,7 +57,7 @@ pub(crate) struct RetryLoop<'a, B, T: Transport<B>> {
 impl<B: RequestBody, T: Transport<B>> RetryLoop<'_, B, T> {
     /// Sends the request until there is a response to return or no further attempt is allowed.
     pub(crate) async fn run(&mut self) -> Result<Response<CallBody<B, T::Connection>>, Box<CallError>> {
-        let may_repeat = self.settings.repeatable || self.plan.balancer.has_bounds();
+        let may_repeat = self.settings.repeatable || self.log.target.balancer.has_bounds();
         // A caller that waits for `100 Continue` sends its body only after the endpoint has seen the headers.
         let is_buffered = |request: &mut BoxedRequest<B>| {
             may_repeat && request.body().try_clone().is_none() && !request.headers().contains_key(EXPECT)
@@ -93,6 +93,9 @@ impl<B: RequestBody, T: Transport<B>> RetryLoop<'_, B, T> {
             }
         }
         self.passed_over = false;
+        if is_retry && self.log.fail_over() {
+            self.refusals = CapacityRefusals::default();
+        }
         let picked = match self.pick_or_take_refusing() {
             Some(picked) => picked,
             None if is_retry && !self.log.met_overload() => self.pick_tried().await?,
@@ -133,8 +136,8 @@ impl<B: RequestBody, T: Transport<B>> RetryLoop<'_, B, T> {
             // Either no endpoint was left to pick, or the least loaded one has had its turn.
             return if self.refusals.allows_another_refusal() { None } else { self.log.pick() };
         };
-        let picked = self.plan.balancer.hold(member);
-        if picked.stats().in_flight() <= u64::from(self.plan.breaker.requests_max) {
+        let picked = self.log.target.balancer.hold(member);
+        if picked.stats().in_flight() <= u64::from(self.log.target.breaker.requests_max) {
             return Some(picked);
         }
         picked.release();
@@ -145,6 +148,7 @@ impl<B: RequestBody, T: Transport<B>> RetryLoop<'_, B, T> {
     async fn attempt(&mut self, picked: PickGuard) -> Option<AttemptResponse<B, T::Connection>> {
         let mut request = self.request.take()?;
         self.settings.bounded = self.send_bound(&picked, &mut request);
+        self.settings.target = self.log.target;
         let open = self.log.begin(picked);
         let hedges = self.hedges.filter(|_| self.settings.repeatable);
         let hedge = hedges.and_then(|hedges| Some((hedges.wait()?, clone_request(&request)?)));
@@ -245,7 +249,7 @@ impl<B: RequestBody, T: Transport<B>> RetryLoop<'_, B, T> {
     /// Tells the server its capacity bound, where it is known and the request can be repeated after a refusal. Returns
     /// whether it did. A bound from the caller is removed, because it was meant for this process.
     fn send_bound(&self, picked: &PickGuard, request: &mut Request<ReplayBody<B>>) -> bool {
-        let bound = self.plan.balancer.bound_of(picked).filter(|_| self.refusals.allows_another_refusal());
+        let bound = self.log.target.balancer.bound_of(picked).filter(|_| self.refusals.allows_another_refusal());
         match bound.filter(|_| request.body().try_clone().is_some()) {
             Some(bound) => {
                 request.headers_mut().insert(BOUND_HEADER, HeaderValue::from(bound));
@@ -285,7 +289,7 @@ impl<B: RequestBody, T: Transport<B>> RetryLoop<'_, B, T> {
         let mut attempt = Attempt::new(response.picked.endpoint(), reason, cause.into());
         if undelivered.is_some() {
             self.log.unsent += 1;
-            telemetry::attempt_failed(self.plan.balancer, &attempt);
+            telemetry::attempt_failed(self.log.target.balancer, &attempt);
         }
         (attempt.begun, attempt.took) = (response.begun - self.settings.begun, response.begun.elapsed());
         self.log.record(response.picked.key(), attempt);
@@ -302,13 +306,13 @@ impl<B: RequestBody, T: Transport<B>> RetryLoop<'_, B, T> {
         let load = response.headers().get(LOAD_HEADER).and_then(load::read);
         let bound = response.headers().get(BOUND_HEADER).and_then(load::read_bound).unwrap_or(u32::MAX);
         if let Some(load) = load {
-            self.plan.balancer.note_load(&picked, load);
+            self.log.target.balancer.note_load(&picked, load);
         }
         let in_flight = load.map_or(u32::MAX, |load| load.in_flight);
         let cause = format!("the server has {in_flight} requests in flight and its bound is {bound}");
         let mut attempt = Attempt::new(picked.endpoint(), Reason::Overloaded, cause.into());
         (attempt.begun, attempt.took) = (begun - self.settings.begun, begun.elapsed());
-        telemetry::attempt_failed(self.plan.balancer, &attempt);
+        telemetry::attempt_failed(self.log.target.balancer, &attempt);
         self.log.record(picked.key(), attempt);
         self.log.count -= 1;
         self.refusals.record(Arc::clone(picked.member()), in_flight, picked.endpoint().weight_effective());
@@ -334,7 +338,7 @@ impl<B: RequestBody, T: Transport<B>> RetryLoop<'_, B, T> {
         if !reason.is_unsent() {
             self.forget_refusal();
         }
-        telemetry::attempt_failed(self.plan.balancer, &failed.attempt);
+        telemetry::attempt_failed(self.log.target.balancer, &failed.attempt);
         self.log.record(failed.key, failed.attempt);
         self.request = failed.request.filter(|_| self.passed_over || self.plan.retry.follows(reason));
     }
@@ -346,10 +350,10 @@ impl<B: RequestBody, T: Transport<B>> RetryLoop<'_, B, T> {
 
     /// Returns the response to the application. Its body holds the connection, the endpoint and the permit.
     fn respond(&mut self, received: AttemptResponse<B, T::Connection>) -> Response<CallBody<B, T::Connection>> {
-        let AttemptResponse { sent, picked, classifier, begun, .. } = received;
+        let AttemptResponse { sent, picked, awaited, begun, .. } = received;
         let Sent { mut response, connection, upload, .. } = *sent;
         if let Some(load) = load::end_hop(&mut response) {
-            self.plan.balancer.note_load(&picked, load);
+            self.log.target.balancer.note_load(&picked, load);
         }
         if let Some(hedges) = self.hedges {
             hedges.record(begun.elapsed(), picked.stats().clock().micros());
@@ -363,7 +367,7 @@ impl<B: RequestBody, T: Transport<B>> RetryLoop<'_, B, T> {
         let connection = (!upgraded).then_some(connection);
         self.plan.answered(Some((response.status(), response.headers_mut())));
         let deadline = self.settings.deadline;
-        response.map(|incoming| CallBody::new(incoming, connection, picked, classifier, permit, upload, deadline))
+        response.map(|incoming| CallBody::new(incoming, connection, picked, awaited, permit, upload, deadline))
     }
 }
 

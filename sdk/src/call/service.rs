@@ -10,12 +10,15 @@ use std::time::Duration;
 
 use http::request::Parts;
 use http::{HeaderName, Request, Response};
+use hyper::body::Incoming;
 use parking_lot::RwLock;
 
 use super::attempt::AttemptObserver;
 use super::attempt_log::AttemptLog;
 use super::destination::Destination;
+use super::fault::Fault;
 use super::limiter::Limiter;
+use super::normalize_request::BoxedRequest;
 use super::plan::{CallPlan, HashKey, Subject};
 use super::resolved_rules::TargetView;
 use super::response_body::ResponseBody;
@@ -24,11 +27,15 @@ use super::settings::HttpSettings;
 use super::stats::CallStats;
 use super::tcp::Connector;
 use super::time_limits::TimeLimits;
+use super::transport::{SendFailure, Transport};
 use super::upstream::Upstream;
 use crate::balance::{Balancer, PickRequest};
+use crate::catalog::Member;
 use crate::endpoint::EndpointKey;
 use crate::error::{CallError, Error, Reason};
-use crate::net::{Pool, PoolSettings, Protocol, ReplayBody, RequestBody};
+use crate::net::{
+    Bounds, ConnectError, Pool, PoolSettings, PooledConnection, Protocol, ReplayBody, RequestBody, Upload,
+};
 use crate::retry::RetryBudget;
 
 /// Calls one service over HTTP. Clones share the connection pool, the balancer and the retry budget. Build one per
@@ -256,15 +263,15 @@ impl<B: RequestBody> HttpService<B> {
         let ask = hash.map_or_else(PickRequest::any, PickRequest::hash);
         let plan =
             CallPlan::new(destination, rules.as_deref(), settings, limits, Subject::Request(&mut request.0), ask);
-        let other = plan.other_service.map(|service| self.shared.other_upstream(service));
+        let other = plan.target.other_service.map(|service| self.shared.other_upstream(service));
         let upstream = other.as_deref().unwrap_or(upstream);
         // Connections with HTTP/1.1 end by their idle timeout.
         if settings.pool.protocol == Protocol::Http2 {
-            close_removed(upstream, plan.balancer);
+            close_removed(upstream, plan.target.balancer);
         }
         let body = if request.1.is_end_stream() { ReplayBody::empty() } else { ReplayBody::new(request.1) };
         let request = Box::new(Request::from_parts(request.0, body));
-        let mut attempts = upstream.prepare(&plan, &upstream.pool, request, observer)?;
+        let mut attempts = upstream.prepare(&plan, &*self.shared, request, observer)?;
         Ok(attempts.run().await?.map(ResponseBody))
     }
 }
@@ -289,6 +296,45 @@ impl<B: RequestBody> Shared<B> {
             Arc::new(Upstream::new(&self.settings, pool))
         };
         Arc::clone(upstreams.entry(Arc::clone(service)).or_insert_with(other))
+    }
+}
+
+impl<B: RequestBody> Transport<B> for Shared<B> {
+    type Connection = PooledConnection<EndpointKey, B>;
+
+    fn protocol(&self) -> Protocol {
+        self.settings.pool.protocol
+    }
+
+    async fn connect(
+        &self,
+        other_service: Option<&Arc<str>>,
+        member: &Member,
+        bounds: Bounds,
+        fresh: bool,
+    ) -> Result<Self::Connection, ConnectError> {
+        let (key, endpoint) = (member.stats().key(), member.endpoint());
+        let other = other_service.map(|service| self.other_upstream(service));
+        let pool = &other.as_deref().unwrap_or(&self.upstream).pool;
+        match fresh {
+            false => pool.lease(key, endpoint.authority(), endpoint.socket(), bounds).await,
+            true => pool.lease_fresh(key, endpoint.authority(), endpoint.socket(), bounds).await,
+        }
+    }
+
+    async fn send(
+        &self,
+        connection: &mut Self::Connection,
+        request: BoxedRequest<B>,
+        upload: Option<&Upload<B>>,
+    ) -> Result<Response<Incoming>, SendFailure<B>> {
+        connection.send(*request).await.map_err(|error| {
+            let fault = Fault::of(&error.cause, upload);
+            if matches!(fault, Fault::Refused | Fault::Connection) {
+                connection.retire();
+            }
+            SendFailure { fault, cause: error.cause.into(), request: error.request }
+        })
     }
 }
 

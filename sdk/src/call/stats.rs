@@ -32,7 +32,7 @@ pub struct CallStats {
 /// The totals that a traffic summary needs in addition to the counters of endpoints, each since the start.
 #[doc(hidden)]
 pub trait CallTotals: Send + Sync {
-    /// Returns the number of calls that found no endpoint.
+    /// Returns the number of calls that found no endpoint, or none below its limits.
     fn without_endpoint(&self) -> u64;
     /// Returns the numbers of calls with a response, by duration.
     fn durations(&self) -> Durations;
@@ -40,7 +40,8 @@ pub trait CallTotals: Send + Sync {
 
 impl CallTotals for CallStats {
     fn without_endpoint(&self) -> u64 {
-        self.counts().failed(Reason::NoEndpoint)
+        let counts = self.counts();
+        counts.failed(Reason::NoEndpoint) + counts.failed(Reason::Overloaded)
     }
 
     fn durations(&self) -> Durations {

@@ -17,7 +17,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use super::attempt_log::AttemptLog;
 use super::deadline::Deadline;
 use super::destination::Destination;
-use super::plan::{CallPlan, Subject};
+use super::plan::{CallPlan, CallTarget, Subject};
 use super::resolved_rules::TargetView;
 use super::settings::HttpSettings;
 use super::time_limits::TimeLimits;
@@ -121,14 +121,16 @@ impl Connector {
         let limits = TimeLimits::new(settings, None);
         let rules = destination.begin(&limits).await;
         let plan = CallPlan::new(destination, rules.as_deref(), settings, limits, Subject::Opaque(source), *ask);
-        let other = plan.other_service.map(|service| settings.pool.dialer.for_service(service));
-        let (dialer, timeout, opening) =
-            (other.as_ref().unwrap_or(&settings.pool.dialer), plan.connect_timeout, &opening);
-        let deadline = plan.limits.deadline;
-        let dial = |member: Arc<Member>| async move {
-            let stream = open(dialer, member.endpoint().authority(), member.endpoint().socket(), timeout).await;
-            let stream = stream.map_err(|error| (Outcome::ConnectFailed, error.into()))?;
-            opening(stream, deadline).await.map_err(|error| (Outcome::Failed, error.into()))
+        let (opening, deadline) = (&opening, plan.limits.deadline);
+        let dial = |target: CallTarget<'_>, member: Arc<Member>| {
+            let other = target.other_service.map(|service| settings.pool.dialer.for_service(service));
+            let timeout = target.connect_timeout;
+            async move {
+                let dialer = other.as_ref().unwrap_or(&settings.pool.dialer);
+                let stream = open(dialer, member.endpoint().authority(), member.endpoint().socket(), timeout).await;
+                let stream = stream.map_err(|error| (Outcome::ConnectFailed, error.into()))?;
+                opening(stream, deadline).await.map_err(|error| (Outcome::Failed, error.into()))
+            }
         };
         let mut log = AttemptLog::new(&plan)?.for_connection();
         let first = log.pick();
@@ -176,8 +178,8 @@ impl ServiceStream {
 
     #[cold]
     fn broke(&mut self) {
-        if self.recorded != Recorded::Failure {
-            self.record(Outcome::Failed);
+        if std::mem::replace(&mut self.recorded, Recorded::Failure) != Recorded::Failure {
+            self.picked.record_broken();
         }
     }
 

@@ -1,6 +1,7 @@
 //! What carries the attempts of an HTTP call: the SDK's connection pool, or the client of another library.
 
 use std::io;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use http::Response;
@@ -12,18 +13,20 @@ use super::normalize_request::BoxedRequest;
 use crate::catalog::Member;
 use crate::endpoint::EndpointKey;
 use crate::error::Cause;
-use crate::net::{Bounds, ConnectError, Pool, PooledConnection, Protocol, RequestBody, Upload, hyper_error};
+use crate::net::{Bounds, ConnectError, PooledConnection, Protocol, RequestBody, Upload, hyper_error};
 
-/// Sends requests with bodies of type `B` to the endpoints of one service. It never retries.
+/// Sends requests with bodies of type `B` to endpoints. It never retries.
 pub(crate) trait Transport<B>: Sync {
     type Connection: Connection;
 
     /// Returns the form that requests must have.
     fn protocol(&self) -> Protocol;
 
-    /// Returns a connection for one request; a new one if `fresh`.
+    /// Returns a connection for one request; a new one if `fresh`. `other_service` is that of the endpoint, if it is not
+    /// the called one.
     fn connect(
         &self,
+        other_service: Option<&Arc<str>>,
         member: &Member,
         bounds: Bounds,
         fresh: bool,
@@ -58,37 +61,6 @@ pub(crate) struct SendFailure<B> {
     pub(crate) cause: Cause,
     /// The request, if the transport did not touch it.
     pub(crate) request: Option<BoxedRequest<B>>,
-}
-
-impl<B: RequestBody> Transport<B> for Pool<EndpointKey, B> {
-    type Connection = PooledConnection<EndpointKey, B>;
-
-    fn protocol(&self) -> Protocol {
-        self.settings().protocol
-    }
-
-    async fn connect(&self, member: &Member, bounds: Bounds, fresh: bool) -> Result<Self::Connection, ConnectError> {
-        let (key, endpoint) = (member.stats().key(), member.endpoint());
-        match fresh {
-            false => self.lease(key, endpoint.authority(), endpoint.socket(), bounds).await,
-            true => self.lease_fresh(key, endpoint.authority(), endpoint.socket(), bounds).await,
-        }
-    }
-
-    async fn send(
-        &self,
-        connection: &mut Self::Connection,
-        request: BoxedRequest<B>,
-        upload: Option<&Upload<B>>,
-    ) -> Result<Response<Incoming>, SendFailure<B>> {
-        connection.send(*request).await.map_err(|error| {
-            let fault = Fault::of(&error.cause, upload);
-            if matches!(fault, Fault::Refused | Fault::Connection) {
-                connection.retire();
-            }
-            SendFailure { fault, cause: error.cause.into(), request: error.request }
-        })
-    }
 }
 
 impl<B: RequestBody> Connection for PooledConnection<EndpointKey, B> {

@@ -7,7 +7,6 @@ mod change;
 mod chunk;
 mod columns;
 mod members;
-mod outlier_sweep;
 mod snapshot;
 
 pub use change::Change;

@@ -192,6 +192,7 @@ impl Snapshot {
             Some(before) if before.endpoint().authority() == row.authority() => Arc::clone(before.stats()),
             _ => Arc::new(EndpointStats::new(loads)),
         };
+        stats.set_suspect(row.is_suspect);
         Member::new(row, stats)
     }
 

@@ -26,6 +26,8 @@ use crate::registry::{Api, Idempotency, decode, encode};
 const UNNAMED: &str = "unnamed";
 /// The pause after a server refused a summary or does not know the route, in milliseconds.
 const PAUSE_MAX_MS: u32 = 300_000;
+/// How often the task looks for a reason to send a summary early.
+const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// The inputs of a summary other than the endpoints' counters.
 #[derive(Default)]
@@ -43,13 +45,13 @@ struct Source {
     durations: Durations,
 }
 
-/// Calls, failures and unanswered calls of a service's endpoints at the last summary. Holds no endpoint, because one that has left counts
+/// The counters of a service's endpoints at the last summary. Holds no endpoint, because one that has left counts
 /// as ejected until it is dropped.
 #[derive(Default)]
 struct Seen {
     /// The service state that the endpoint keys belong to. Keys restart when the service is watched again.
     state: Weak<EjectionState>,
-    endpoints: HashMap<EndpointKey, [u64; 3]>,
+    endpoints: HashMap<EndpointKey, [u64; 5]>,
 }
 
 impl Traffic {
@@ -68,11 +70,18 @@ impl Traffic {
     pub(super) async fn run(self: Arc<Self>, api: Arc<Api>, snapshots: impl Fn() -> Vec<Arc<Snapshot>>) {
         let process = format!("{:016x}", fastrand::u64(..));
         let (mut seen, mut since, mut pause, mut was_idle) = (HashMap::new(), Instant::now(), INTERVAL_MS, true);
+        let bad_calls = || snapshots().iter().map(|snapshot| snapshot.ejections().bad_calls()).sum::<u64>();
+        let (mut reported, mut was_calm) = (0, true);
         loop {
-            tokio::time::sleep(Duration::from_millis((pause - fastrand::u32(..pause / 10)).into())).await;
+            let due = Instant::now() + Duration::from_millis((pause - fastrand::u32(..pause / 10)).into());
+            // The first bad call is reported early, so that other callers are warned, unless the leader asks for less.
+            while Instant::now() < due && !(was_calm && pause == INTERVAL_MS && bad_calls() > reported) {
+                tokio::time::sleep_until(due.min(Instant::now() + LOOK_EVERY)).await;
+            }
+            was_calm = increase(&mut reported, bad_calls()) == 0;
             let mut summary = self.summarize(&snapshots(), &mut seen);
             summary.process.clone_from(&process);
-            summary.period_ms = u32::try_from(since.elapsed().as_millis()).unwrap_or(u32::MAX);
+            summary.period_ms = u32::try_from(since.elapsed().as_millis()).unwrap_or(u32::MAX).max(1);
             since = Instant::now();
             // One empty summary says that the calls have ended.
             let is_idle = summary.services.is_empty();
@@ -145,21 +154,29 @@ impl Seen {
         }
         let mut listed = Vec::new();
         service.service = snapshot.service().to_string();
+        snapshot.ejections().failures.drain_into(&mut service.failures);
         for member in snapshot.members() {
             let (stats, mut row) = (member.stats(), EndpointCalls::default());
             row.ejected = stats.ejection_cause();
             if stats.calls() > 0 {
-                let [mut calls, mut errors, mut unanswered] = before.get(&stats.key()).copied().unwrap_or_default();
-                row.calls = increase(&mut calls, stats.calls());
+                let [mut calls, mut errors, mut unanswered, mut refused, mut bad] =
+                    before.get(&stats.key()).copied().unwrap_or_default();
+                let totals = stats.refused_and_bad();
+                // A refusal is a failure of the service, and no call to the instance.
+                let refusals = increase(&mut refused, totals.0);
+                service.calls += refusals;
+                service.errors += refusals;
+                row.calls = increase(&mut calls, stats.calls()).saturating_sub(refusals);
                 row.errors = increase(&mut errors, stats.errors());
                 row.unanswered = increase(&mut unanswered, stats.unanswered());
+                row.bad = Some(increase(&mut bad, totals.1)).filter(|bad| *bad != row.errors + row.unanswered);
                 row.latency_us = stats.response_times().mean().filter(|_| row.calls > row.errors + row.unanswered);
-                self.endpoints.insert(stats.key(), [calls, errors, unanswered]);
+                self.endpoints.insert(stats.key(), [calls, errors, unanswered, refused, bad]);
             }
             service.calls += row.calls;
             service.errors += row.errors;
             service.unanswered += row.unanswered;
-            if row.calls > 0 || row.errors + row.unanswered > 0 || row.ejected.is_some() {
+            if row.calls > 0 || row.errors + row.unanswered > 0 || row.bad.is_some() || row.ejected.is_some() {
                 listed.push((row, member.endpoint()));
             }
         }

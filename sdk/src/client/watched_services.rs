@@ -52,11 +52,7 @@ impl WatchedServices {
         let mut services = self.0.lock();
         // Checked under the lock, which a shutdown takes after it has closed the registry.
         base.registry.ensure_open()?;
-        let (key, handle) = services.handle(base, &service, listing)?;
-        if base.config.shared_ejection.is_some() {
-            join_group(base, &key.1, &handle);
-        }
-        Ok((key, handle))
+        services.handle(base, &service, listing)
     }
 
     /// Returns which endpoints a balancer picks from.
@@ -234,7 +230,6 @@ pub(super) fn join_group(base: &Base, key: &str, handle: &WatchHandle) {
         registry: base.registry.clone(),
         service: key.to_owned(),
         shared: handle.shared.clone(),
-        ejection: base.config.shared_ejection.clone(),
     };
     base.registry.tasks().spawn_until(&handle.ended, group.run());
 }

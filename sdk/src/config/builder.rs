@@ -11,7 +11,6 @@ use callboard_proto::{NodeName, ServiceName};
 use crate::endpoint::{Clock, Ejection, Endpoint};
 use crate::error::Error;
 use crate::net::{Address, Dialer, TlsOptions};
-use crate::peers::SharedEjection;
 use crate::retry::Backoff;
 use crate::watch::MassRemovalSettings;
 
@@ -44,7 +43,6 @@ pub struct ClientBuilder {
     pub(crate) ejection: Ejection,
     /// Times calls and ejections.
     pub(crate) clock: Clock,
-    pub(crate) shared_ejection: Option<SharedEjection>,
     pub(crate) zone: Option<String>,
     pub(crate) dialer: Dialer,
     pub(crate) tls: TlsOptions,
@@ -98,7 +96,6 @@ impl Default for ClientBuilder {
             discover_timeout: Duration::from_secs(2),
             ejection: Ejection::default(),
             clock: Clock::process(),
-            shared_ejection: None,
             zone: None,
             dialer: Dialer::Tcp,
             tls: TlsOptions::default(),
@@ -258,13 +255,6 @@ impl ClientBuilder {
         self
     }
 
-    /// Shares ejections among clients through keys of the registry: an endpoint that a quorum of clients has ejected is
-    /// ejected by all. Off by default. Every client that takes part needs it.
-    pub fn shared_ejection(mut self, shared: SharedEjection) -> Self {
-        self.shared_ejection = Some(shared);
-        self
-    }
-
     /// Sets the zone of this process, for balancers whose settings name none.
     pub fn zone(mut self, name: impl Into<String>) -> Self {
         self.zone = Some(name.into()).filter(|name| !name.is_empty());
@@ -386,8 +376,7 @@ impl ClientBuilder {
         if !(0.0..=1.0).contains(&self.mass_removal.share) {
             return config("mass_removal.share", "must be between 0 and 1");
         }
-        let shared = self.shared_ejection.as_ref().map_or(Ok(()), SharedEjection::check);
-        self.ejection.check().and(shared).map_err(|(setting, reason)| Error::Config { setting, reason })?;
+        self.ejection.check().map_err(|(setting, reason)| Error::Config { setting, reason })?;
         match self.servers.is_empty() {
             true => Ok(vec![Address::parse(SERVER_DEFAULT)?]),
             false => {

@@ -7,9 +7,17 @@
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
+use callboard_proto::api::traffic::FailureLog;
+
 use super::clock::{Clock, millis};
+use super::failure::{Class, Failure};
+use super::load::{EjectionMark, EndpointLoad};
 use super::outlier::Outliers;
-use super::recent_calls::{History, RecentCalls, Verdict};
+use super::recent_calls::{RecentCalls, Verdict};
+use super::weight::Weight;
+
+/// How long a service counts as overloaded after calls timed out everywhere, in milliseconds.
+const OVERLOAD_LASTS: u64 = 15_000;
 
 /// Holds the settings of passive ejection.
 #[derive(Clone, Debug, PartialEq)]
@@ -23,8 +31,8 @@ pub struct Ejection {
     /// The maximum ejection.
     pub pause_max: Duration,
     /// The maximum share of a service's eligible endpoints that may be ejected at once for failed calls, in percent;
-    /// one always may, unless this is 0. When calls to all endpoints fail, the endpoints are rarely the cause, and the
-    /// rest has to carry the load. Refused connections do not count: a call to such an endpoint is certain to fail.
+    /// one always may. Further failing endpoints get a low weight instead. 0 disables both. Refused connections do not
+    /// count: a call to such an endpoint is certain to fail.
     pub share_max: u32,
     /// Outlier detection; `None` disables it.
     pub outliers: Option<Outliers>,
@@ -60,6 +68,11 @@ impl Ejection {
             }
             _ => self.pause(level, random),
         }
+    }
+
+    /// Reports whether endpoints and targets may lose calls for being worse than others.
+    pub(crate) fn compares(&self) -> bool {
+        self.outliers.is_some() && self.share_max > 0
     }
 
     /// Checks the settings.
@@ -106,9 +119,16 @@ pub struct EjectionState {
     /// The number of eligible endpoints, of which `share_max` is a share.
     eligible: AtomicU32,
     keys: AtomicU32,
-    /// When outlier detection last ran, in milliseconds of the clock.
-    swept: AtomicU64,
-    ejections: AtomicU64,
+    /// The lowest weight of any endpoint.
+    pub(super) lowest: Weight,
+    /// The number of endpoints on which the registry has a verdict.
+    pub(super) suspects: AtomicU32,
+    /// The number of calls that were not good.
+    pub(super) bad_calls: AtomicU64,
+    /// Until when the service counts as overloaded, in milliseconds of the clock.
+    overloaded_until: AtomicU64,
+    pub(crate) failures: FailureLog<Failure>,
+    pub(super) ejections: AtomicU64,
     /// Boxed, because every call writes it and every pick reads the fields above.
     recent: Box<RecentCalls>,
 }
@@ -120,11 +140,35 @@ impl EjectionState {
         Self { rule, clock, ..Self::default() }
     }
 
-    /// Reports whether any endpoint is ejected or on trial: the only question that a pick asks on its fast path.
+    /// Reports whether any endpoint is ejected or on trial.
     #[inline]
     #[must_use]
     pub fn any(&self) -> bool {
         self.marked.load(Relaxed) != 0
+    }
+
+    /// Reports whether any endpoint may get less than its share: the only question that a pick asks on its fast path.
+    #[inline]
+    pub(crate) fn any_avoided(&self) -> bool {
+        self.any() || self.suspects.load(Relaxed) != 0 || self.lowest.is_lowered(self.clock.coarse())
+    }
+
+    /// Returns the number of calls that were not good, since the service is known.
+    pub(crate) fn bad_calls(&self) -> u64 {
+        self.bad_calls.load(Relaxed)
+    }
+
+    /// Reports whether calls timed out everywhere lately. Then every endpoint is needed: if those that recover first got
+    /// all calls, they would be overloaded again, and so on in turns.
+    pub(crate) fn is_overloaded(&self) -> bool {
+        self.clock.coarse() < self.overloaded_until.load(Relaxed)
+    }
+
+    /// Notes a call that an endpoint in use left unanswered.
+    pub(super) fn note_unanswered(&self, now: u64) {
+        if self.eligible.load(Relaxed) > 1 && self.recent.fails_everywhere() {
+            self.overloaded_until.store(now + OVERLOAD_LASTS, Relaxed);
+        }
     }
 
     /// Returns the settings.
@@ -159,13 +203,9 @@ impl EjectionState {
     }
 
     /// Compares an endpoint with the other eligible ones.
-    pub(super) fn judge(&self, key: u32, history: History) -> Verdict {
+    pub(super) fn judge(&self, key: u32, class: Class, bad: u64, is_low: bool) -> Verdict {
         let peers = self.eligible.load(Relaxed).saturating_sub(1);
-        self.recent.judge(key, history, peers, self.rule.failures_max.div_ceil(2))
-    }
-
-    pub(super) fn count_ejection(&self) {
-        self.ejections.fetch_add(1, Relaxed);
+        self.recent.judge(key, class, bad, peers, self.rule.failures_max.div_ceil(2), is_low)
     }
 
     /// Sets the number of eligible endpoints.
@@ -173,41 +213,24 @@ impl EjectionState {
         self.eligible.store(len, Relaxed);
     }
 
-    /// Returns how many more soft ejections are allowed.
-    pub(crate) fn room(&self) -> u32 {
-        self.soft_max().saturating_sub(self.soft.load(Relaxed))
-    }
-
-    fn soft_max(&self) -> u32 {
+    /// Replaces the mark of an endpoint, and keeps the counts. False when the limit on soft ejections is reached, or
+    /// another thread changed the mark since it was `seen`.
+    pub(super) fn replace_mark(&self, load: &EndpointLoad, seen: EjectionMark, next: EjectionMark) -> bool {
         let share = u64::from(self.eligible.load(Relaxed)) * u64::from(self.rule.share_max.min(100)) / 100;
-        if self.rule.share_max == 0 { 0 } else { share.max(1) as u32 }
-    }
-
-    /// Reserves a soft ejection; false when the limit is reached.
-    pub(super) fn reserve(&self) -> bool {
-        let max = self.soft_max();
-        let more = |soft: u32| (soft < max).then_some(soft + 1);
-        self.soft.fetch_update(Relaxed, Relaxed, more).is_ok()
-    }
-
-    pub(super) fn release(&self) {
-        self.soft.fetch_sub(1, Relaxed);
-    }
-
-    /// Reports whether outlier detection is due; true for one caller per interval.
-    pub(crate) fn sweep_due(&self) -> bool {
-        let Some(outliers) = &self.rule.outliers else { return false };
-        let (now, then) = (self.clock.exact(), self.swept.load(Relaxed));
-        let due = now >= then + millis(outliers.interval);
-        due && self.swept.compare_exchange(then, now, Relaxed, Relaxed).is_ok()
-    }
-
-    pub(super) fn mark(&self) {
-        self.marked.fetch_add(1, Relaxed);
-    }
-
-    pub(super) fn unmark(&self) {
-        self.marked.fetch_sub(1, Relaxed);
+        let more = |soft: u32| (self.rule.share_max > 0 && u64::from(soft) < share.max(1)).then_some(soft + 1);
+        let (was_soft, is_soft) = (seen.has(EjectionMark::SOFT), next.has(EjectionMark::SOFT));
+        if is_soft && !was_soft && self.soft.fetch_update(Relaxed, Relaxed, more).is_err() {
+            return false;
+        }
+        if !load.settle(seen, next) {
+            self.soft.fetch_sub((is_soft && !was_soft).into(), Relaxed);
+            return false;
+        }
+        self.soft.fetch_sub((was_soft && !is_soft).into(), Relaxed);
+        self.marked.fetch_add((next != EjectionMark::NONE).into(), Relaxed);
+        self.marked.fetch_sub((seen != EjectionMark::NONE).into(), Relaxed);
+        self.clock.keep_until(next.until());
+        true
     }
 
     pub(super) fn next_key(&self) -> u32 {

@@ -47,9 +47,7 @@ impl EjectionMark {
     pub(super) const SOFT: u64 = 2;
     /// Ejected by outlier detection; only a successful trial request restores it.
     pub(super) const OUTLIER: u64 = 4;
-    /// Ejected because other clients did so; this client has seen no failure itself.
-    pub(super) const BY_PEERS: u64 = 8;
-    const TIME_BIT: u32 = 4;
+    const TIME_BIT: u32 = 3;
 
     /// Builds a mark that lasts until `until`, in milliseconds of the service's clock.
     pub(super) fn new(until: u64, flags: u64) -> Self {

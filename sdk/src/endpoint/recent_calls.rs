@@ -1,11 +1,12 @@
 //! How the last calls to a service ended, so that an endpoint can be judged beside its peers.
 //!
-//! A call is bad if it failed or was overdue. After a bad call, `stats` asks whether the endpoint's last calls are
-//! explained by the rate at which its peers fail. The test is Page's CUSUM (1954): the likelihood of these calls if the
-//! endpoint failed at half of the calls that its peers serve, over their likelihood if it were like its peers.
+//! After a call that was not good, `stats` asks whether the endpoint's last calls of that class are explained by the rate
+//! at which its peers have them.
 
-use std::sync::atomic::{AtomicU16, AtomicU32, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
 
+use super::failure::Class;
+use super::history::{Evidence, History};
 use super::response_times::moving_mean;
 
 /// The number of calls that are kept.
@@ -20,15 +21,17 @@ const RATE_FAILING: f32 = 0.05;
 const ODDS_PER_CALL: f32 = 200.0;
 /// The minimum and maximum of these odds. At the maximum, a false positive occurs once in millions of calls.
 const ODDS: (f32, f32) = (3_000.0, 700_000.0);
-/// The last calls of an endpoint that is broken beyond doubt: three bad ones.
-const BROKEN: u64 = 0b111;
+/// The odds that keep a lowered weight low.
+const ODDS_TO_STAY: f32 = 50.0;
+/// This many calls of one class in a row mark an endpoint as broken.
+const BROKEN: u32 = 3;
 
-// An entry, from the lowest bit: whether it is used, whether the call was bad, whether its endpoint was broken then, and
-// the low bits of the endpoint's key.
-const USED: u16 = 1;
-const BAD: u16 = 2;
-const WAS_BROKEN: u16 = 4;
-const KEY_SHIFT: u32 = 3;
+// An entry, from the lowest bit: the class of the call, whether the entry is used, whether its endpoint was broken then,
+// and the endpoint's key.
+const CLASS: u32 = 7;
+const USED: u32 = 8;
+const WAS_BROKEN: u32 = 16;
+const KEY_SHIFT: u32 = 5;
 
 /// The last calls to all endpoints of one service.
 #[derive(Debug)]
@@ -36,18 +39,14 @@ pub(super) struct RecentCalls {
     count: AtomicU64,
     /// The mean time to a good response in microseconds; 0 before the first.
     latency: AtomicU32,
-    entries: [AtomicU16; KEPT],
+    entries: [AtomicU32; KEPT],
 }
 
-/// The last 64 calls to one endpoint, the newest in the lowest bit; a bad one is 1.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct History(pub(super) u64);
-
 /// How an endpoint compares with its peers.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Verdict {
-    /// The endpoint fails clearly more often than its peers.
-    Outlier,
+    /// The endpoint is clearly worse than its peers, and gets this weight.
+    Worse(f32),
     /// The peers fail too, and the endpoint is not clearly worse.
     Alike,
     /// The peers do not fail, but the endpoint has too few bad calls to decide.
@@ -63,18 +62,17 @@ struct PeerCalls {
 
 impl Default for RecentCalls {
     fn default() -> Self {
-        Self { count: AtomicU64::new(0), latency: AtomicU32::new(0), entries: [const { AtomicU16::new(0) }; KEPT] }
+        Self { count: AtomicU64::new(0), latency: AtomicU32::new(0), entries: [const { AtomicU32::new(0) }; KEPT] }
     }
 }
 
 impl RecentCalls {
     /// Records the newest call in an endpoint's history.
     #[inline]
-    pub(super) fn add(&self, key: u32, history: History) {
-        let bad = if history.0 & 1 == 1 { BAD } else { 0 };
-        let broken = if history.0 & BROKEN == BROKEN { WAS_BROKEN } else { 0 };
+    pub(super) fn add(&self, key: u32, class: Class, history: &History) {
+        let broken = if history.of(class).trailing_ones() >= BROKEN { WAS_BROKEN } else { 0 };
         let slot = self.count.fetch_add(1, Relaxed) as usize % KEPT;
-        self.entries[slot].store((key as u16) << KEY_SHIFT | broken | bad | USED, Relaxed);
+        self.entries[slot].store(key << KEY_SHIFT | broken | USED | class as u32, Relaxed);
     }
 
     /// Records the time to a good response, in microseconds.
@@ -89,11 +87,10 @@ impl RecentCalls {
         self.latency.load(Relaxed)
     }
 
-    /// Compares an endpoint with the `peers` other endpoints. An outlier has at least `bad_min` bad calls.
-    pub(super) fn judge(&self, key: u32, history: History, peers: u32, bad_min: u32) -> Verdict {
-        let own = (key as u16) << KEY_SHIFT;
-        let is_own = |entry: u16| (entry ^ own) >> KEY_SHIFT == 0;
-        let is_left_out = self.broken_minority(is_own, peers);
+    /// Compares the `bad` calls of a class at an endpoint with its `peers`. It is worse only with `bad_min` of them.
+    pub(super) fn judge(&self, key: u32, class: Class, bad: u64, peers: u32, bad_min: u32, is_low: bool) -> Verdict {
+        let is_own = |entry: u32| entry >> KEY_SHIFT == key & u32::MAX >> KEY_SHIFT;
+        let is_left_out = self.broken_peers(is_own, class, peers);
         // The peers' calls in all, lately, and since each of the endpoint's last calls.
         let (mut seen, mut lately) = (PeerCalls::default(), 0.0);
         let (mut since, mut own_calls) = ([PeerCalls::default(); u64::BITS as usize], 0);
@@ -104,7 +101,7 @@ impl RecentCalls {
                 }
                 own_calls += 1;
             } else if !is_left_out[group(entry)] {
-                seen = PeerCalls { calls: seen.calls + 1, bad: seen.bad + u32::from(entry & BAD != 0) };
+                seen = seen.with(entry, class);
                 if seen.calls <= WINDOW {
                     lately = seen.rate();
                 }
@@ -112,10 +109,17 @@ impl RecentCalls {
         }
         since.iter_mut().skip(own_calls).for_each(|since| *since = seen);
         let rate = seen.rate().max(lately);
-        let evidence = history.evidence(bad_min, |age| since[age as usize].cautious_rate().max(rate));
+        let peer_rate = |age: u32| since[age as usize].cautious_rate().max(rate);
         let odds = (self.count.load(Relaxed) as f32 * ODDS_PER_CALL).clamp(ODDS.0, ODDS.1);
-        if seen.calls > 0 && evidence >= odds.ln() {
-            Verdict::Outlier
+        // A small loss counts only for certain failures, and needs a margin for the error in the peers' rate.
+        let tests = [(0.5, 0.0, odds), (0.125, rate, if is_low { ODDS_TO_STAY } else { ODDS.1 })];
+        let found = tests[..if class == Class::Failed { 2 } else { 1 }].iter().find_map(|(loss, margin, odds)| {
+            let evidence = Evidence::of(bad, bad_min, *loss, |age| (peer_rate(age) + margin).min(1.0));
+            (evidence.strength >= odds.ln()).then_some(evidence)
+        });
+        let is_known = if class == Class::Failed { seen.calls > 0 } else { seen.calls - seen.bad >= WINDOW };
+        if let Some(evidence) = found.filter(|_| is_known) {
+            Verdict::Worse(evidence.weight())
         } else if rate >= RATE_FAILING {
             Verdict::Alike
         } else {
@@ -123,20 +127,32 @@ impl RecentCalls {
         }
     }
 
-    /// Marks the peers that are broken, by [`group`], if they are at most half of the peers. They are left out of the
-    /// baseline, or two broken endpoints would excuse each other.
-    fn broken_minority(&self, is_own: impl Fn(u16) -> bool, peers: u32) -> [bool; 256] {
+    /// Marks the peers that are broken, by [`group`]. They are left out of the baseline, or they would excuse each other.
+    /// Unless they are a failing minority, the others must succeed, because chance spares a few where all are alike.
+    fn broken_peers(&self, is_own: impl Fn(u32) -> bool, class: Class, peers: u32) -> [bool; 256] {
         let (mut is_seen, mut is_broken, mut broken) = ([false; 256], [false; 256], 0);
+        let mut rest = PeerCalls::default();
         for entry in self.newest_first().filter(|entry| !is_own(*entry)) {
-            if !std::mem::replace(&mut is_seen[group(entry)], true) && entry & WAS_BROKEN != 0 {
+            let is_newest = !std::mem::replace(&mut is_seen[group(entry)], true);
+            if is_newest && entry & (WAS_BROKEN | CLASS) == WAS_BROKEN | class as u32 {
                 is_broken[group(entry)] = true;
                 broken += 1;
+            } else if !is_broken[group(entry)] && rest.calls < WINDOW {
+                rest = rest.with(entry, class);
             }
         }
-        if broken * 2 <= peers.min(KEPT as u32 / 2) { is_broken } else { [false; 256] }
+        let is_minority = class == Class::Failed && broken * 2 <= peers.min(KEPT as u32 / 2);
+        if is_minority || (rest.calls, rest.bad) == (WINDOW, 0) { is_broken } else { [false; 256] }
     }
 
-    fn newest_first(&self) -> impl Iterator<Item = u16> {
+    /// Reports whether the last calls to every endpoint failed.
+    pub(super) fn fails_everywhere(&self) -> bool {
+        let mut is_seen = [false; 256];
+        let mut newest = self.newest_first().filter(|entry| !std::mem::replace(&mut is_seen[group(*entry)], true));
+        newest.all(|entry| entry & (WAS_BROKEN | CLASS) == WAS_BROKEN | Class::Failed as u32)
+    }
+
+    fn newest_first(&self) -> impl Iterator<Item = u32> {
         let newest = self.count.load(Relaxed) as usize;
         let entries = (1..=KEPT).map(move |age| self.entries[newest.wrapping_sub(age) % KEPT].load(Relaxed));
         entries.filter(|entry| entry & USED != 0)
@@ -144,11 +160,17 @@ impl RecentCalls {
 }
 
 /// Returns the low byte of an entry's key, which tells the endpoints of all but very large services apart.
-fn group(entry: u16) -> usize {
+fn group(entry: u32) -> usize {
     usize::from((entry >> KEY_SHIFT) as u8)
 }
 
 impl PeerCalls {
+    /// Adds a call, unless it ended worse than `class`: then it does not show what the peer would have responded.
+    fn with(self, entry: u32, class: Class) -> Self {
+        let order = (entry & CLASS).cmp(&(class as u32));
+        Self { calls: self.calls + u32::from(order.is_le()), bad: self.bad + u32::from(order.is_eq()) }
+    }
+
     fn rate(self) -> f32 {
         self.bad as f32 / self.calls.max(1) as f32
     }
@@ -159,41 +181,24 @@ impl PeerCalls {
     }
 }
 
-impl History {
-    /// Returns the history after one more call.
-    pub(super) fn with(self, is_bad: bool) -> Self {
-        Self(self.0 << 1 | u64::from(is_bad))
-    }
-
-    /// Returns the highest logarithm of the likelihood ratio among the last 1, 2, … calls that have `bad_min` bad ones.
-    /// `peer_rate` has the peers' rate of bad calls beside the calls back to the given age.
-    fn evidence(self, bad_min: u32, peer_rate: impl Fn(u32) -> f32) -> f32 {
-        let (mut bad, mut best) = (0, 0.0f32);
-        for age in (0..u64::BITS).filter(|age| self.0 >> age & 1 == 1) {
-            bad += 1;
-            if bad >= bad_min {
-                let (for_bad, for_good) = ((0.5 + 0.5 / peer_rate(age)).ln(), 0.5f32.ln());
-                best = best.max(bad as f32 * for_bad + (age + 1 - bad) as f32 * for_good);
-            }
-        }
-        best
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     /// Calls the endpoints in turn, and returns the number of bad calls of endpoint 0 until an endpoint is an outlier.
     fn until_outlier(endpoints: u32, calls: u32, mut is_bad: impl FnMut(u32, u32) -> bool) -> Option<u32> {
-        let (recent, mut histories, mut bad) = (RecentCalls::default(), vec![History(0); endpoints as usize], 0);
+        let (recent, mut histories, mut bad) =
+            (RecentCalls::default(), vec![History::default(); endpoints as usize], 0);
         for call in 0..calls {
             let key = call % endpoints;
             let (history, is_bad) = (&mut histories[key as usize], is_bad(key, call));
-            *history = history.with(is_bad);
-            recent.add(key, *history);
+            let class = if is_bad { Class::Failed } else { Class::Good };
+            history.push(class, 0);
+            recent.add(key, class, history);
             bad += u32::from(is_bad && key == 0);
-            if is_bad && recent.judge(key, *history, endpoints - 1, 3) == Verdict::Outlier {
+            if is_bad
+                && matches!(recent.judge(key, class, history.of(class), endpoints - 1, 3, false), Verdict::Worse(_))
+            {
                 return Some(bad);
             }
         }

@@ -17,6 +17,8 @@ pub(crate) struct ResponseTimes {
     mean: AtomicU32,
     /// The mean distance of a sample from the mean.
     deviation: AtomicU32,
+    /// Follows mean plus deviation slowly: it doubles in 45 calls at the earliest.
+    usual: AtomicU32,
     called_at: AtomicU64,
     /// The start of the first call since the last response.
     silent_since: AtomicU64,
@@ -67,12 +69,6 @@ impl ResponseTimes {
         }
     }
 
-    /// Makes the endpoint look as slow as possible, until its next good response.
-    pub(crate) fn penalize(&self) {
-        self.last.store(u32::MAX, Relaxed);
-        self.before_last.store(u32::MAX, Relaxed);
-    }
-
     /// Returns a lower bound of the response time: the shorter of the last two, or the current silence.
     #[inline]
     pub(crate) fn at_least(&self, now: u64) -> u32 {
@@ -86,6 +82,12 @@ impl ResponseTimes {
             0 => 0,
             mean => mean.saturating_add(self.deviation.load(Relaxed)).max(self.at_least(now)),
         }
+    }
+
+    /// Returns the response time that the endpoint has when it is well; 0 before the first good response.
+    #[inline]
+    pub(crate) fn usual(&self) -> u32 {
+        self.usual.load(Relaxed)
     }
 
     /// Returns the moving average; none before the first good response.
@@ -121,6 +123,9 @@ impl ResponseTimes {
         };
         self.mean.store(mean, Relaxed);
         self.deviation.store(deviation, Relaxed);
+        let (usual, now) = (self.usual(), mean.saturating_add(deviation));
+        let moved = (usual - usual / 64).saturating_add(now.min(usual.saturating_mul(2)) / 64);
+        self.usual.store(if is_second || usual < 64 { mean } else { moved }, Relaxed);
     }
 
     fn push(&self, took: u32) {

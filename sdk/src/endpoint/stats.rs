@@ -1,16 +1,20 @@
 //! This process's statistics for one endpoint: counts of outcomes, response times, and its last calls.
 //!
 //! A snapshot passes the statistics on to its successor by instance id and address. Written by the guard of a pick.
-//! `judging` decides about ejections; the part that most policies read is `load`.
+//! `judging` decides about weights and ejections; the part that most policies read is `load`.
 
 mod judging;
 
-use std::sync::atomic::{AtomicU16, AtomicU32, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU32, AtomicU64, Ordering::Relaxed};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use callboard_proto::api::traffic::CallRoute;
+
+use super::failure::{Class, Failure};
+use super::history::History;
 use super::load_table::{Cell, LoadTable};
-use super::recent_calls::History;
 use super::response_times::ResponseTimes;
-use super::tally::Tally;
+use super::weight::Weight;
 use super::{Clock, EjectionState, EndpointLoad, Latency, Load, Report};
 
 /// The margin over the service's usual response time after which a cancelled call is overdue, in microseconds.
@@ -41,43 +45,68 @@ pub enum Outcome {
     Failed,
 }
 
+impl Outcome {
+    pub(crate) fn failure(self) -> Option<Failure> {
+        match self {
+            Self::Success => None,
+            Self::ConnectFailed => Some(Failure::Connect),
+            Self::Failed => Some(Failure::Other),
+        }
+    }
+}
+
+/// What is recorded of a call besides its outcome.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct CallLabel {
+    /// The hash by which the endpoint was picked.
+    pub(crate) key: Option<u64>,
+    pub(crate) route: CallRoute,
+}
+
 /// Holds the live statistics of one endpoint.
 #[derive(Debug)]
-#[repr(C)]
 pub struct EndpointStats {
     cell: Cell,
     key: EndpointKey,
+    counts: Counts,
+    standing: Standing,
+    history: Mutex<History>,
+    response_times: ResponseTimes,
+}
+
+#[derive(Debug, Default)]
+struct Counts {
+    /// This and the next are reset by [`EndpointStats::take_counts`].
     successes: AtomicU32,
-    /// Bad calls of this interval: failed or overdue.
     failures: AtomicU32,
     failures_in_row: AtomicU16,
-    level: AtomicU16,
-    history: AtomicU64,
-    response_times: ResponseTimes,
     errors: AtomicU32,
     timeouts: AtomicU32,
     cancelled: AtomicU32,
     abandoned: AtomicU32,
+    /// Calls that an intention or a rate limit refused.
+    refused: AtomicU32,
+    /// Calls that the registry compares between endpoints.
+    bad: AtomicU32,
+}
+
+/// The results of `judging`.
+#[derive(Debug, Default)]
+struct Standing {
+    weight: Weight,
+    /// The number of ejections in a row, and when the last one ended.
+    level: AtomicU16,
+    restored_at: AtomicU64,
+    is_suspect: AtomicBool,
+    /// Whether the last call since the registry's verdict was good.
+    is_cleared: AtomicBool,
 }
 
 impl EndpointStats {
     /// Builds the statistics of a new endpoint, with a cell in the load table of its service.
     pub(crate) fn new(table: &mut LoadTable) -> Self {
-        let cell = table.cell();
-        Self {
-            successes: AtomicU32::new(0),
-            failures: AtomicU32::new(0),
-            errors: AtomicU32::new(0),
-            timeouts: AtomicU32::new(0),
-            cancelled: AtomicU32::new(0),
-            abandoned: AtomicU32::new(0),
-            history: AtomicU64::new(0),
-            response_times: ResponseTimes::default(),
-            failures_in_row: AtomicU16::new(0),
-            level: AtomicU16::new(0),
-            key: EndpointKey(cell.shared().next_key()),
-            cell,
-        }
+        let (cell, (counts, standing, history, response_times)) = (table.cell(), Default::default());
+        Self { key: EndpointKey(cell.shared().next_key()), cell, counts, standing, history, response_times }
     }
 
     /// Returns the part that picks read.
@@ -129,30 +158,30 @@ impl EndpointStats {
     /// 2^32.
     #[must_use]
     pub fn failures(&self) -> u64 {
-        self.errors() + u64::from(self.timeouts.load(Relaxed))
+        self.errors() + u64::from(self.counts.timeouts.load(Relaxed))
     }
 
     /// Returns the number of failures without timeouts, which are [`Self::unanswered`].
     pub(crate) fn errors(&self) -> u64 {
-        self.errors.load(Relaxed).into()
+        self.counts.errors.load(Relaxed).into()
     }
 
     /// Returns the number of calls that timed out, or were cancelled before their response; wraps after 2^32.
     #[must_use]
     pub fn unanswered(&self) -> u64 {
-        u64::from(self.timeouts.load(Relaxed)) + u64::from(self.cancelled.load(Relaxed))
+        u64::from(self.counts.timeouts.load(Relaxed)) + u64::from(self.counts.cancelled.load(Relaxed))
     }
 
     /// Returns the calls that ended without an outcome: cancelled, or the caller panicked.
     #[must_use]
     pub fn abandoned(&self) -> u64 {
-        self.abandoned.load(Relaxed).into()
+        self.counts.abandoned.load(Relaxed).into()
     }
 
     /// Returns the failures and timeouts since the last success; stops at 65,535.
     #[must_use]
     pub fn failures_in_row(&self) -> u32 {
-        self.failures_in_row.load(Relaxed).into()
+        self.counts.failures_in_row.load(Relaxed).into()
     }
 
     /// Returns the moving average of the duration of calls.
@@ -176,6 +205,7 @@ impl EndpointStats {
     /// Records that a response of unknown outcome began after `took`, at `now`; both in microseconds.
     pub(crate) fn time_head(&self, took: u32, now: u64) {
         self.response_times.end_silence();
+        self.note_reachable();
         if took as f32 > self.latency().average() {
             self.latency().observe(took as f32, now / 1000);
         }
@@ -207,15 +237,9 @@ impl EndpointStats {
         self.load().note_report(load, now);
     }
 
-    /// Takes the counts since they were last taken; outlier detection does so once per interval.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn take_tally(&self) -> Tally {
-        // Read first: in a large service most endpoints were not called, and their cache lines can stay shared.
-        if self.successes.load(Relaxed) == 0 && self.failures.load(Relaxed) == 0 {
-            return Tally::default();
-        }
-        Tally { successes: self.successes.swap(0, Relaxed), failures: self.failures.swap(0, Relaxed) }
+    /// Takes the numbers of good and bad calls since they were last taken.
+    pub(crate) fn take_counts(&self) -> (u32, u32) {
+        (self.counts.successes.swap(0, Relaxed), self.counts.failures.swap(0, Relaxed))
     }
 
     /// Reports whether the endpoint is ejected at `now` of its clock, or a trial request is under way.
@@ -227,7 +251,7 @@ impl EndpointStats {
 
     /// Counts a call that ended without an outcome.
     pub(crate) fn abandon(&self) {
-        self.abandoned.fetch_add(1, Relaxed);
+        self.counts.abandoned.fetch_add(1, Relaxed);
     }
 
     /// Reports whether a call that has waited this many microseconds would usually have its response.
@@ -236,57 +260,61 @@ impl EndpointStats {
     }
 
     /// Counts a call that was cancelled before its response.
-    pub(crate) fn count_cancelled(&self) {
-        self.cancelled.fetch_add(1, Relaxed);
+    pub(crate) fn count_cancelled(&self, label: &CallLabel) {
+        self.counts.cancelled.fetch_add(1, Relaxed);
+        self.shared().failures.add(Failure::Cancelled, &label.route);
     }
 
-    /// Records a call that was cancelled when it was overdue.
-    pub(crate) fn record_overdue(&self) {
-        self.failures.fetch_add(1, Relaxed);
-        self.judge(0);
+    /// Returns the numbers of refused calls, and of those that the registry compares; both wrap after 2^32.
+    pub(crate) fn refused_and_bad(&self) -> (u64, u64) {
+        (self.counts.refused.load(Relaxed).into(), self.counts.bad.load(Relaxed).into())
     }
 
-    /// Records a call that timed out.
-    pub(crate) fn record_timeout(&self) {
-        self.timeouts.fetch_add(1, Relaxed);
-        self.judge(self.count_in_row());
-    }
-
-    /// Records how a call ended; takes effect at once, forevery clone and every snapshot.
+    /// Records how a call ended; takes effect at once, for every clone and every snapshot.
     pub fn record(&self, outcome: Outcome) {
-        match outcome {
-            Outcome::Success => {
-                self.successes.fetch_add(1, Relaxed);
-                self.remember(false);
-                self.clear();
+        self.record_end(outcome.failure(), &CallLabel::default());
+    }
+
+    /// Judges a call, and counts it.
+    #[inline]
+    pub(crate) fn record_end(&self, failure: Option<Failure>, label: &CallLabel) {
+        let Some(failure) = failure else {
+            self.counts.successes.fetch_add(1, Relaxed);
+            self.remember(Class::Good, label.key);
+            return self.clear();
+        };
+        if let Some(class) = failure.class() {
+            if !self.judge(failure, class, label.key) {
+                self.counts.successes.fetch_add(1, Relaxed);
+                return;
             }
-            Outcome::ConnectFailed => {
-                self.errors.fetch_add(1, Relaxed);
-                self.count_in_row();
-                self.eject_for_refusal();
-            }
-            Outcome::Failed => {
-                self.errors.fetch_add(1, Relaxed);
-                self.judge(self.count_in_row());
-            }
+            self.counts.failures.fetch_add(1, Relaxed);
         }
+        match failure {
+            // The guard counts these, because not every cancelled call is judged.
+            Failure::Cancelled => return,
+            Failure::Timeout => self.counts.timeouts.fetch_add(1, Relaxed),
+            _ if failure.class().is_none() => self.counts.refused.fetch_add(1, Relaxed),
+            _ => self.counts.errors.fetch_add(1, Relaxed),
+        };
+        self.shared().failures.add(failure, &label.route);
     }
 
-    /// Adds a call to the history of the endpoint and to that of its service.
-    fn remember(&self, is_bad: bool) -> History {
-        // Of two calls that end at the same moment one may be lost, which changes no rate.
-        let history = History(self.history.load(Relaxed)).with(is_bad);
-        self.history.store(history.0, Relaxed);
-        self.shared().recent().add(self.key.0, history);
-        history
+    pub(crate) fn history(&self) -> MutexGuard<'_, History> {
+        self.history.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Counts a failure or a timeout, and returns how many there were in a row.
-    fn count_in_row(&self) -> u32 {
-        self.failures.fetch_add(1, Relaxed);
-        let more = |row: u16| Some(row.saturating_add(1));
-        let before = self.failures_in_row.fetch_update(Relaxed, Relaxed, more).unwrap_or(u16::MAX);
-        u32::from(before.saturating_add(1))
+    /// Adds a call to the history of the endpoint and to that of its service, unless its key is at fault. Returns the
+    /// endpoint's last calls of that class.
+    fn remember(&self, class: Class, key: Option<u64>) -> Option<u64> {
+        let (mut history, now) = (self.history(), self.clock().coarse());
+        if key.is_some_and(|key| history.blames_key(key, class, now)) {
+            return None;
+        }
+        history.push(class, now);
+        self.shared().recent().add(self.key.0, class, &history);
+        self.standing.is_cleared.store(class == Class::Good, Relaxed);
+        Some(history.of(class))
     }
 }
 

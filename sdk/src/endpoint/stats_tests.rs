@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::*;
+use crate::endpoint::load::EjectionMark;
 use crate::endpoint::{Clock, Ejection};
 
 fn fresh() -> (Clock, Arc<EjectionState>, EndpointStats) {
@@ -78,40 +79,36 @@ fn soft_ejections_are_limited_and_hard_ones_are_not() {
     all[0].record(Outcome::ConnectFailed);
     assert!(!all[0].load().is_soft_ejection());
     drop(all);
-    assert!(!shared.any() && shared.reserve() && shared.reserve() && !shared.reserve());
+    assert!(!shared.any());
+    let soft = EjectionMark::new(1, EjectionMark::SOFT);
+    assert_eq!(
+        [(); 3].map(|()| shared.replace_mark(&EndpointLoad::default(), EjectionMark::NONE, soft)),
+        [true, true, false]
+    );
 }
 
 #[test]
 fn an_outlier_returns_only_by_a_trial_request() {
-    let (clock, _shared, stats) = fresh();
-    assert!(stats.eject() && !stats.eject());
-    stats.record(Outcome::Success);
-    assert!(stats.is_ejected(clock.coarse()), "that call began before");
-    clock.advance(Duration::from_secs(10));
-    assert!(!stats.is_ejected(clock.coarse()) && stats.claim());
-    stats.record(Outcome::Success);
-    assert!(!stats.load().is_soft_ejection() && stats.eject());
-    clock.advance(Duration::from_millis(7_499));
-    assert!(stats.is_ejected(clock.coarse()), "10 s less at most a quarter");
-    clock.advance(Duration::from_secs(6));
-    assert!(stats.claim());
-    stats.record(Outcome::Success);
-    stats.relax();
-    stats.relax();
-    stats.relax();
-    assert!(stats.eject());
-    clock.advance(Duration::from_secs(5));
-    assert!(!stats.is_ejected(clock.coarse()), "forgotten after calm intervals");
-}
-
-#[test]
-fn a_failed_trial_confirms_an_ejection_by_peers() {
-    let (clock, _shared, stats) = fresh();
-    assert!(stats.eject_by_peers() && stats.is_ejected(clock.coarse()) && !stats.is_ejected_by_own_calls());
-    clock.advance(Duration::from_secs(10));
-    assert!(stats.claim() && !stats.is_ejected_by_own_calls());
-    stats.record(Outcome::Failed);
-    assert!(stats.is_ejected(clock.coarse()) && stats.is_ejected_by_own_calls() && stats.load().is_soft_ejection());
+    let (clock, shared, stats) = fresh();
+    let peer = EndpointStats::new(&mut LoadTable::new(&shared));
+    let eject = || {
+        while !stats.is_ejected(clock.coarse()) {
+            (0..9).for_each(|_| peer.record(Outcome::Success));
+            stats.record(Outcome::Failed);
+        }
+    };
+    // 5 s, then 10 s, and 5 s again after calm intervals; each less at most a quarter.
+    for (calm, millis) in [(0, 5_000), (0, 10_000), (30, 5_000)] {
+        clock.advance(Duration::from_secs(calm));
+        eject();
+        stats.record(Outcome::Success);
+        clock.advance(Duration::from_millis(millis * 3 / 4 - 1));
+        assert!(!stats.claim(), "that call began before");
+        clock.advance(Duration::from_millis(millis / 4 + 1));
+        assert!(stats.claim());
+        stats.record(Outcome::Success);
+        assert!(!shared.any());
+    }
 }
 
 #[test]
@@ -120,8 +117,8 @@ fn a_tally_is_taken_once() {
     stats.record(Outcome::Failed);
     stats.record(Outcome::Success);
     stats.record(Outcome::Success);
-    assert_eq!(stats.take_tally(), Tally { successes: 2, failures: 1 });
-    assert_eq!(stats.take_tally().total(), 0);
+    assert_eq!(stats.take_counts(), (2, 1));
+    assert_eq!(stats.take_counts(), (0, 0));
     assert_eq!(stats.failures(), 1, "the total stays");
 }
 

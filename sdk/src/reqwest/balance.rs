@@ -126,7 +126,7 @@ impl Balance {
         let rules = destination.begin(&limits).await;
         let subject = Subject::Request(&mut head);
         let plan = CallPlan::new(&destination, rules.as_deref(), &self.settings, limits, subject, PickRequest::any());
-        let upstream = self.upstream(plan.balancer);
+        let upstream = self.upstream(plan.target.balancer);
         let sender =
             Sender { template: request, next, extensions: Mutex::new(extensions), idle: &upstream.pool, proxies };
         let request = Box::new(http::Request::from_parts(head, body));

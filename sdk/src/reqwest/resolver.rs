@@ -69,7 +69,10 @@ async fn resolve(balancer: Balancer) -> Result<Vec<SocketAddr>, Cause> {
     let rules = destination.begin(&limits).await;
     let plan =
         CallPlan::new(&destination, rules.as_deref(), &settings, limits, Subject::Opaque(None), PickRequest::any());
-    addresses(plan.balancer).await.inspect(|_| plan.answered(None)).inspect_err(|_| plan.failed(Reason::NoEndpoint))
+    addresses(plan.target.balancer)
+        .await
+        .inspect(|_| plan.answered(None))
+        .inspect_err(|_| plan.failed(Reason::NoEndpoint))
 }
 
 /// Picks repeatedly, each time without the endpoints that were picked before.

@@ -73,7 +73,13 @@ impl Transport<Body> for Sender<'_> {
         Protocol::Http1
     }
 
-    async fn connect(&self, member: &Member, bounds: Bounds, _fresh: bool) -> Result<Lease, ConnectError> {
+    async fn connect(
+        &self,
+        _: Option<&Arc<str>>,
+        member: &Member,
+        bounds: Bounds,
+        _fresh: bool,
+    ) -> Result<Lease, ConnectError> {
         let (key, endpoint) = (member.stats().key(), member.endpoint());
         let url = Url::parse(&format!("http://{}", endpoint.authority())).map_err(|error| ConnectError::Tcp {
             authority: endpoint.authority().to_owned(),

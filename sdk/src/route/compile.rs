@@ -75,7 +75,8 @@ pub fn compile(entries: &Entries, service: &str, datacenter: &str) -> Result<Opt
         resolver(target).map(|resolver| Spill::of(resolver, leaves)).unwrap_or_default()
     });
     let spills = spills.collect();
-    Ok(Some(Rules { service: service.into(), routes, targets, ring_sizes, spills, hashes, skipped }))
+    let strict = targets.iter().map(|target| resolver(target).is_some_and(spill::has_strict_subsets)).collect();
+    Ok(Some(Rules { service: service.into(), routes, targets, ring_sizes, spills, strict, hashes, skipped }))
 }
 
 /// Returns the bounds of the ring that a resolver configures, with Envoy's defaults.

@@ -104,6 +104,8 @@ pub struct Rules {
     pub(super) ring_sizes: Vec<(u32, u32)>,
     // By target: when calls go to its failover.
     pub(crate) spills: Vec<Spill>,
+    // By target: whether it keeps its share of a split without a usable endpoint.
+    pub(super) strict: Vec<bool>,
     // The hash sources of the service itself, which keep a client on its side of a split.
     pub(super) hashes: Hashes,
     pub(super) skipped: Vec<String>,
@@ -159,6 +161,22 @@ impl Rules {
     /// `turn` is any number that grows by one from call to call.
     #[must_use]
     pub fn choose(&self, call: &CallView<'_>, hash: Option<u64>, turn: u64) -> Chosen<'_> {
+        self.choose_among(call, hash, turn, |_| true)
+    }
+
+    /// Returns whether `other` may take the share of a split that `target` cannot serve.
+    pub(crate) fn may_stand_in(&self, other: usize, target: usize) -> bool {
+        !self.strict[target] && other != target && self.targets[other].service == self.targets[target].service
+    }
+
+    /// As [`Self::choose`]. The share of a subset that is not served goes to the other subsets of its service.
+    pub(crate) fn choose_among(
+        &self,
+        call: &CallView<'_>,
+        hash: Option<u64>,
+        turn: u64,
+        is_served: impl Fn(usize) -> bool,
+    ) -> Chosen<'_> {
         let matching = self.routes.iter().position(|(matcher, _)| matcher.matches(call));
         let route = matching.unwrap_or(self.routes.len() - 1);
         let action = &self.routes[route].1;
@@ -172,7 +190,15 @@ impl Rules {
             (Some(split), Some(hash)) => split.by_hash(hash),
             (Some(split), None) => split.by_turn(turn),
         };
-        let branch = &action.branches[place];
+        let mut branch = &action.branches[place];
+        if action.split.is_some() && !is_served(branch.target) {
+            let stands_in = |other: &Branch| self.may_stand_in(other.target, branch.target) && is_served(other.target);
+            let weights: Vec<u64> =
+                action.branches.iter().map(|other| other.weight * u64::from(stands_in(other))).collect();
+            if let Some(split) = Split::new(&weights) {
+                branch = &action.branches[split.by_hash(sticky.unwrap_or(random).rotate_left(32))];
+            }
+        }
         let target = &self.targets[branch.target];
         let mut own = sticky;
         if hash.is_none() && !target.hashes.is_empty() {

@@ -21,12 +21,13 @@ use tracing::Instrument as _;
 
 use super::message_kinds::{Bodies, Cloned, CopyRequest, HttpRequests, Keep, Once, Whole};
 use crate::balance::{Balancer, PickGuard, PickRequest};
-use crate::call::{AttemptLog, CallPlan, Deadline, Destination, HttpSettings, OpenAttempt, Subject, TimeLimits};
+use crate::call::{
+    AttemptLog, CallPlan, CallTarget, Deadline, Destination, HttpSettings, OpenAttempt, Subject, TimeLimits,
+};
 use crate::catalog::{Member, Snapshot};
 use crate::client::Client;
 use crate::endpoint::{Endpoint, EndpointKey, Outcome};
 use crate::error::{Cause, Error, Reason};
-use crate::load::Undelivered;
 use crate::retry::RetryBudget;
 
 /// The default time for making the service of an endpoint, which may include a handshake and a login.
@@ -252,8 +253,10 @@ where
                 let subject = head.map_or(Subject::Opaque(None), Subject::Request);
                 CallPlan::new(&destination, rules.as_deref(), &settings, limits, subject, PickRequest::any())
             });
-            let (balancer, timeout, deadline) = (plan.balancer, plan.connect_timeout, plan.limits.deadline);
-            let mut ready = move |member| this.clone().ready::<R>(balancer.snapshot(), member, timeout);
+            let deadline = plan.limits.deadline;
+            let mut ready = move |target: CallTarget<'_>, member| {
+                this.clone().ready::<R>(target.balancer.snapshot(), member, target.connect_timeout)
+            };
             let mut log = AttemptLog::new(&plan)?;
             let mut next = log.pick();
             loop {
@@ -272,8 +275,10 @@ where
                             plan.answered(K::head(&mut response));
                             return Ok(K::keep(response, attempt.picked));
                         };
-                        let outcome = K::undelivered(&response).map_or(Outcome::Failed, Undelivered::outcome);
-                        attempt.picked.finish(outcome);
+                        match K::undelivered(&response) {
+                            Some(undelivered) => attempt.picked.finish(undelivered.outcome()),
+                            None => drop(K::keep(response, attempt.picked)),
+                        }
                         (copy, Some(picked))
                     }
                     Some(Err(error)) => {

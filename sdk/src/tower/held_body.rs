@@ -9,7 +9,7 @@ use http::HeaderMap;
 use http_body::{Body, Frame, SizeHint};
 
 use crate::balance::PickGuard;
-use crate::call::ResponseClassifier;
+use crate::call::{JudgedBody, ResponseClassifier};
 use crate::endpoint::Outcome;
 
 /// A guard of a [`HeldBody`].
@@ -47,13 +47,21 @@ pub struct HeldBody<B, G> {
     guard: Option<G>,
     /// Whether the outcome is in the trailers, which have not come yet.
     awaits_status: bool,
+    /// Takes the place of the guard in a call to an endpoint.
+    judged: Option<JudgedBody>,
 }
 
 impl<B: Body, G> HeldBody<B, G> {
     /// Wraps a body. Drops the guard immediately when there is nothing to read.
     pub fn new(body: B, guard: G) -> Self {
         let guard = (!body.is_end_stream()).then_some(guard);
-        Self { body, guard, awaits_status: false }
+        Self { body, guard, awaits_status: false, judged: None }
+    }
+
+    /// Wraps the body of an endpoint's response.
+    pub(super) fn judged(body: B, judged: JudgedBody) -> Self {
+        let judged = (!body.is_end_stream()).then_some(judged);
+        Self { body, guard: None, awaits_status: false, judged }
     }
 }
 
@@ -71,6 +79,7 @@ impl<B: Body, G: Hold> HeldBody<B, G> {
     }
 
     fn end(&mut self, trailers: Option<&HeaderMap>) {
+        self.judged = None;
         let outcome = ResponseClassifier::Grpc.end(trailers).filter(|_| self.awaits_status);
         if let (Some(mut guard), Some(outcome)) = (self.guard.take(), outcome) {
             guard.ended(outcome);
@@ -85,8 +94,12 @@ impl<B: Body + Unpin, G: Hold + Unpin> Body for HeldBody<B, G> {
     fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<B::Data>, B::Error>>> {
         let this = self.get_mut();
         let frame = Pin::new(&mut this.body).poll_frame(cx);
+        if let Some(judged) = &mut this.judged {
+            judged.observe(&frame, this.body.is_end_stream());
+        }
         match &frame {
             Poll::Ready(Some(Err(_))) => {
+                this.judged = None;
                 if let Some(mut guard) = this.guard.take() {
                     guard.broke();
                 }

@@ -8,6 +8,7 @@ use http_body::Body;
 
 use super::held_body::HeldBody;
 use crate::balance::PickGuard;
+use crate::call::{JudgedBody, ResponseClassifier};
 use crate::endpoint::Outcome;
 use crate::load::{self, Undelivered};
 
@@ -98,11 +99,10 @@ impl<B: Body> Keep<Response<B>> for Bodies {
     type Response = Response<HeldBody<B, PickGuard>>;
 
     fn keep(mut response: Response<B>, mut picked: PickGuard) -> Self::Response {
-        let undelivered = Self::undelivered(&response);
+        let awaited = ResponseClassifier::Http.judge(&response, Self::undelivered(&response), &mut picked);
         load::end_hop(&mut response);
-        let Some(undelivered) = undelivered else { return HeldBody::classify(response, picked) };
-        picked.record(undelivered.outcome());
-        response.map(|body| HeldBody::new(body, picked))
+        let judged = JudgedBody::new(picked, awaited, response.body());
+        response.map(|body| HeldBody::judged(body, judged))
     }
 
     fn undelivered(response: &Response<B>) -> Option<Undelivered> {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use callboard_proto::CheckStatus;
 use callboard_proto::api::health::ServiceEntry;
-use callboard_proto::check::AggregatedStatus;
+use callboard_proto::check::{AggregatedStatus, CALLERS_VERDICT};
 use callboard_proto::instance::STARTED_META;
 
 use crate::endpoint::{Endpoint, Health, Proxied};
@@ -48,6 +48,7 @@ pub fn endpoint(entry: &ServiceEntry) -> Endpoint {
         .probed_on(probe)
         .tagged(service.tags.iter().map(ToString::to_string).collect())
         .with_meta(meta);
+    endpoint.is_suspect = entry.checks.iter().any(|check| check.id.as_str().starts_with(CALLERS_VERDICT));
     if !service.socket_path.is_empty() {
         endpoint = endpoint.at_path(&service.socket_path);
     }

@@ -287,17 +287,6 @@ impl ServiceState {
         balancers.iter().for_each(|balancer| update(balancer, |balancer| balancer.set_ordinal(ordinal)));
     }
 
-    pub(crate) fn ordinal(&self) -> Option<Ordinal> {
-        *self.ordinal.lock()
-    }
-
-    /// Returns the size of the largest subset among the balancers; none if one of them uses all endpoints.
-    pub(crate) fn subset_size(&self) -> Option<u32> {
-        let balancers = self.balancers.lock();
-        let mut sizes = balancers.all.iter().map(|(_, balancer)| balancer.settings().subset);
-        sizes.try_fold(0, |largest, size| Some(largest.max(size?)))
-    }
-
     /// Returns true for the first caller, which starts the task that joins the group of the service's clients.
     pub(crate) fn join_group(&self) -> bool {
         !self.in_group.swap(true, Ordering::Relaxed)

@@ -1,11 +1,11 @@
-//! The periodic work of the balancers of one service: outlier detection and the weights of zones.
+//! The periodic work of the balancers of one service: the weights of zones.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::service_state::ServiceState;
 
-/// How often balancers are called; each kind of work has its own interval.
+/// How often balancers are called.
 const INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs until it is dropped.

@@ -1,5 +1,4 @@
-//! Clients of one service that coordinate: numbers in the group, subsets and shared ejection, at the registry in
-//! memory.
+//! Clients of one service that coordinate: numbers in the group and subsets, at the registry in memory.
 //!
 //! Time is paused; every wait is for a state.
 
@@ -8,12 +7,9 @@ use std::time::Duration;
 
 use callboard::Client;
 use callboard::balance::{Balancer, BalancerSettings, PickRequest, Policy};
-use callboard::endpoint::{Ejection, Outcome};
-use callboard::peers::SharedEjection;
 use callboard::testing::Registry;
 
 const CLIENTS: &str = "callboard/clients/web/";
-const REPORTS: &str = "callboard/ejections/web/";
 
 fn add(registry: &Registry, count: u16) {
     (0..count).for_each(|n| registry.add("web", &format!("web-{n:02}"), 8000 + n));
@@ -104,44 +100,4 @@ async fn a_deleted_number_is_taken_again_and_a_lost_registry_changes_no_subset()
     registry.until(|state| keys(state, CLIENTS).len() == 1).await;
     assert_eq!(chosen(&balancer, 60), before);
     client.shutdown().await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn endpoints_ejected_by_a_quorum_are_ejected_by_all_clients() {
-    let registry = Registry::start();
-    add(&registry, 10);
-    let long = Duration::from_secs(3600);
-    let mut clients = Vec::new();
-    for _ in 0..4 {
-        let ejection = Ejection { pause_base: long, pause_max: long, ..Ejection::default() };
-        let builder = registry.builder().ejection(ejection).shared_ejection(SharedEjection::default());
-        let client = builder.build().unwrap();
-        let balancer = client.balancer("web", Policy::RoundRobin).unwrap();
-        client.watch("web").unwrap().ready(10, Duration::from_secs(10)).await.unwrap();
-        clients.push((client, balancer));
-    }
-    registry.until(|state| keys(state, CLIENTS).len() == 4).await;
-    let fail = |nth: usize| {
-        let snapshot = clients[nth].1.snapshot();
-        let member = snapshot.members().iter().find(|member| member.endpoint().id() == "web-03").unwrap();
-        (0..5).for_each(|_| member.stats().record(Outcome::Failed));
-    };
-    fail(0);
-    registry.until(|state| keys(state, REPORTS).len() == 1).await;
-    assert!(chosen(&clients[3].1, 100).contains_key("web-03"), "one client is not a quorum");
-    fail(1);
-    until(|| clients.iter().all(|(_, balancer)| !chosen(balancer, 100).contains_key("web-03"))).await;
-    tokio::time::sleep(Duration::from_secs(5)).await;
-    assert_eq!(registry.look(|state| keys(state, REPORTS)).len(), 2, "a shared ejection is not reported again");
-    assert_eq!(registry.count("/v1/kv/callboard/ejections/web/web-03/"), 2, "one write per client");
-    // The endpoint works again for the clients that reported it, so they withdraw their reports.
-    for (_, balancer) in &clients[..2] {
-        let snapshot = balancer.snapshot();
-        let member = snapshot.members().iter().find(|member| member.endpoint().id() == "web-03").unwrap();
-        member.stats().record(Outcome::Success);
-    }
-    registry.until(|state| keys(state, REPORTS).is_empty()).await;
-    for (client, _) in clients {
-        client.shutdown().await;
-    }
 }

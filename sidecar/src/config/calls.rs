@@ -304,7 +304,8 @@ pub(crate) struct EjectionLayer {
     /// How many instances may be ejected at once for failed calls, in percent. Default: 50.
     share_max: Option<u32>,
     /// Whether an instance that fails or hangs clearly more often than its peers is ejected, after half of `failures_max` such
-    /// calls at the earliest, and at first for five times `pause`. Default: true.
+    /// calls at the earliest, and at first for five times `pause`. `false` also ignores the verdicts of the registry.
+    /// Default: true.
     outliers: Option<bool>,
 }
 

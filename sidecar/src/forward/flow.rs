@@ -6,7 +6,7 @@
 use std::future::{Future, poll_fn};
 use std::io;
 use std::pin::pin;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 use std::task::Poll;
 use std::time::Duration;
@@ -18,7 +18,8 @@ use super::failure::Failure;
 use crate::clients::connection::{ConnectionState, ShutdownSignal};
 use crate::telemetry::metrics::Counters;
 
-/// A connection that lasts this long is a success of its instance, even if it stays open for days.
+/// A connection that lasts this long is a success of its instance, even if it stays open for days, unless its client
+/// still waits for the first byte.
 pub(super) const ESTABLISHED_AFTER: Duration = Duration::from_millis(500);
 
 /// One end of a connection.
@@ -43,13 +44,20 @@ pub(crate) struct Flow<'a> {
     counters: &'a Counters,
     /// Indexed by the sending side.
     bytes: [AtomicU64; 2],
+    has_client_ended: AtomicBool,
     broken: OnceLock<(Side, String)>,
 }
 
 impl<'a> Flow<'a> {
     /// Begins to observe a connection.
     pub(crate) fn new(state: &'a Arc<ConnectionState>, counters: &'a Counters) -> Flow<'a> {
-        Flow { state, counters, bytes: Default::default(), broken: OnceLock::new() }
+        Flow {
+            state,
+            counters,
+            bytes: Default::default(),
+            has_client_ended: AtomicBool::new(false),
+            broken: OnceLock::new(),
+        }
     }
 
     pub(super) fn state(&self) -> &Arc<ConnectionState> {
@@ -83,26 +91,54 @@ impl<'a> Flow<'a> {
     /// Returns why the connection is not a success. Many clients end with a reset, which only counts while they wait for
     /// their first byte.
     pub(super) fn failure(&self) -> Option<(Failure, &str)> {
-        let waits = self.bytes(Side::Client) > 0 && self.bytes(Side::Instance) == 0;
         match self.broken.get()? {
             (Side::Instance, text) => Some((Failure::Reset, text)),
-            (Side::Client, text) => waits.then_some((Failure::Cancelled, text)),
+            (Side::Client, text) => self.waits().then_some((Failure::Cancelled, text)),
         }
     }
 
     /// Runs the copying of the connection, and records its outcome for the instance.
     pub(crate) async fn watch(&self, picked: &mut PickGuard, copying: impl Future<Output = ()>) {
         let mut copying = pin!(copying);
-        let is_established = tokio::time::timeout(ESTABLISHED_AFTER, &mut copying).await.is_err();
-        if is_established {
-            picked.record(Outcome::Success);
+        let settled = async {
+            tokio::time::sleep(ESTABLISHED_AFTER).await;
+            // Needs no waker: only `copying` changes this, and it is polled first.
+            poll_fn(
+                |_| if self.waits() && !self.has_client_ended.load(Relaxed) { Poll::Pending } else { Poll::Ready(()) },
+            )
+            .await;
+            // An instance that hangs never closes its side, and a client may still read after it has closed its own.
+            if self.waits() {
+                tokio::time::sleep(ESTABLISHED_AFTER).await;
+            }
+        };
+        let is_open = tokio::select! {
+            biased;
+            () = &mut copying => false,
+            () = settled => true,
+        };
+        let is_reset = || matches!(self.failure(), Some((Failure::Reset, _)));
+        match self.waits() {
+            _ if is_reset() => {}
+            true => picked.record_silence(),
+            false => picked.record(Outcome::Success),
+        }
+        if is_open {
             copying.await;
         }
-        match self.failure() {
-            Some((Failure::Reset, _)) => picked.record(Outcome::Failed),
-            None if !is_established => picked.record(Outcome::Success),
-            _ => {}
+        if is_reset() {
+            picked.record_broken();
         }
+    }
+
+    /// Whether the client has spoken and got nothing.
+    fn waits(&self) -> bool {
+        self.bytes(Side::Client) > 0 && self.bytes(Side::Instance) == 0
+    }
+
+    /// Notes that a side has sent all its bytes.
+    pub(super) fn ended(&self, side: Side) {
+        self.has_client_ended.fetch_or(side == Side::Client, Relaxed);
     }
 
     /// Runs `work` until it is done or the connection must close.

@@ -124,7 +124,10 @@ async fn one_way(side: Side, from: &Socket, ahead: Bytes, to: &Socket, flow: &Fl
             Err(error) => Err(reading(error)),
         })?;
         match step {
-            Step::End => return to.end_writing().map_err(writing),
+            Step::End => {
+                flow.ended(side);
+                return to.end_writing().map_err(writing);
+            }
             Step::Wait => continue,
             Step::Moved(length) => flow.moved(side, length),
             Step::Rest(length, rest) => {
@@ -165,5 +168,6 @@ async fn one_way_buffered(
         flow.moved(side, buffer.len());
         buffer.clear();
     }
+    flow.ended(side);
     to.shutdown().await.map_err(writing)
 }

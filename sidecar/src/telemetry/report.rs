@@ -123,7 +123,9 @@ impl Report {
     pub(crate) fn respond<B>(&mut self, response: &Response<B>, own: Option<(CallOutcome, Bytes)>) {
         let (headers, (own, text)) = (response.headers(), own.unzip());
         self.status = Some(response.status());
-        self.outcome = own.or_else(|| ResponseClassifier::Http.head(response).map(CallOutcome::from));
+        let failure = find_header(headers, &ERROR_HEADER).and_then(|name| Failure::named(name.as_bytes()));
+        let refusal = matches!(failure, Some(Failure::Denied | Failure::RateLimited)).then_some(CallOutcome::Failure);
+        self.outcome = own.or(refusal).or_else(|| ResponseClassifier::Http.head(response).map(CallOutcome::from));
         if let (Some(serving), Some(_)) = (&mut self.serving, own) {
             serving.fail();
         }
@@ -133,7 +135,7 @@ impl Report {
         if is_grpc(headers) {
             self.grpc_status = grpc_status(headers);
         }
-        if let Some(failure) = find_header(headers, &ERROR_HEADER).and_then(|name| Failure::named(name.as_bytes())) {
+        if let Some(failure) = failure {
             let message = headers.get(GRPC_MESSAGE).map(|text| Bytes::copy_from_slice(text.as_bytes()));
             self.failure = Some((failure, message.or(text).unwrap_or_default()));
         }
@@ -168,6 +170,8 @@ impl Report {
     /// Ends the report. `answered_by` is the id and the address of the instance that responded.
     #[inline]
     pub(crate) fn finish(&mut self, answered_by: Option<(&str, &str)>) {
+        // A head without any of its body is no response.
+        self.outcome.take_if(|outcome| *outcome == CallOutcome::Success && !self.complete && self.bytes == 0);
         let (service, outcome) = (self.service.take(), self.outcome.unwrap_or(CallOutcome::Unanswered));
         if let Some(service) = &service {
             service.counters().ended(outcome);

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test may end here")]
 
 mod front;
+mod incidents;
 mod instance;
 
 use std::sync::atomic::Ordering::SeqCst;

@@ -2,8 +2,8 @@
 //! default policy.
 //!
 //! Endpoints that are about equally fast keep their turns, so their shares are those of their weights at any rate. An
-//! endpoint is compared with a few others, by what this process saw of its own calls. A slower one keeps its turn by a
-//! chance that falls steeply with the ratio and rises again while it is not called, so that its recovery is noticed.
+//! endpoint is compared with the median of a few others, by what this process saw of its own calls. A slower one keeps its
+//! turn by a chance that falls steeply with the ratio and rises again while it is not called.
 
 use super::super::endpoint_set::EndpointSet;
 use super::super::hash;
@@ -23,6 +23,10 @@ const LATENCY_NOISE: f32 = 500.0;
 const SLOWER_MIN: f32 = 2.0;
 /// The cap on the latency ratio, which bounds the time until the endpoint is tried again.
 const SLOWER_MAX: f32 = 6.0;
+/// An endpoint that is this many times quicker than another usually is takes none of its calls.
+const QUICKER_MAX: f32 = 8.0;
+/// The number of calls that show the usual time of an endpoint.
+const CALLS_MIN: u64 = 8;
 /// The half-life of the ratio while the endpoint gets no call, in microseconds.
 const HALF_LIFE: f32 = 7_500_000.0;
 /// An endpoint counts as equally busy up to this factor times a peer's calls in flight, plus one.
@@ -49,8 +53,13 @@ impl Picker for AdaptiveRotation {
             let random = context.peek_random();
             let peers = set.around(hash::below(random as u32, set.len()));
             let peers = peers.filter(|peer| *peer != position && context.allows(set, request, *peer));
-            let luck = (random >> 40) as f32 / (1u32 << 24) as f32;
-            better = peers.take(PEERS).find(|peer| gives_way(set, position, *peer, now, luck));
+            let (mut sample, mut len) = ([(0, 0); PEERS], 0);
+            for peer in peers.take(PEERS) {
+                sample[len] = (set.stats(peer)?.response_times().expected(now), peer);
+                len += 1;
+            }
+            sample[..len].sort_unstable();
+            better = gives_way(set, position, &sample[..len], now, hash::fraction(random));
             if better.is_none() {
                 return Some(position);
             }
@@ -59,11 +68,25 @@ impl Picker for AdaptiveRotation {
     }
 }
 
-/// Reports whether an endpoint loses its turn because of a peer. `luck` is random, from 0 to 1.
-fn gives_way(set: &EndpointSet, position: usize, peer: usize, now: u64, luck: f32) -> bool {
-    let (Some(own), Some(other)) = (set.stats(position), set.stats(peer)) else { return false };
-    is_busier(set, (position, own.in_flight()), (peer, other.in_flight()), BUSIER_MIN) && may_relieve(other, own, now)
-        || luck >= (SLOWER_MIN / slower(own, other, now)).powi(6)
+/// Returns the peer to which an endpoint loses its turn. `peers` has their expected response times in order, with their
+/// positions; `luck` is random, from 0 to 1.
+fn gives_way(set: &EndpointSet, position: usize, peers: &[(u32, usize)], now: u64, luck: f32) -> Option<usize> {
+    let own = set.stats(position)?;
+    let known = &peers[peers.partition_point(|(expected, _)| *expected == 0)..];
+    if let Some(&(quickest, peer)) = known.first() {
+        // Where most endpoints have become slow, the median is no standard, but the endpoint's usual time is.
+        let median = set.stats(known[known.len() / 2].1)?.response_times().mean()?;
+        let standard = Some(own.response_times().usual()).filter(|usual| *usual > 0).unwrap_or(median);
+        if luck >= (SLOWER_MIN / slower(own, standard.min(median).max(quickest), now)).powi(6) {
+            return Some(peer);
+        }
+    }
+    peers.iter().map(|(_, peer)| *peer).find(|peer| {
+        set.stats(*peer).is_some_and(|other| {
+            is_busier(set, (position, own.in_flight()), (*peer, other.in_flight()), BUSIER_MIN)
+                && may_relieve(other, own, now)
+        })
+    })
 }
 
 /// Compares two positions with their calls in flight: whether the first has more per weight than `factor` times the second,
@@ -74,17 +97,23 @@ pub(super) fn is_busier(set: &EndpointSet, one: (usize, u64), other: (usize, u64
 }
 
 /// Reports whether `helper` may take calls from a busier endpoint. It may be idle only because it fails fast, is
-/// avoided for being slow, or has never responded.
+/// avoided for being slow, has never responded, or is too quick to be doing the same work.
 pub(super) fn may_relieve(helper: &EndpointStats, busier: &EndpointStats, now: u64) -> bool {
-    let times = helper.response_times();
-    let is_unproven = times.expected(now) == 0 && times.at_least(now) as f32 > LATENCY_NOISE;
-    !is_unproven && helper.failures_in_row() <= busier.failures_in_row() && slower(helper, busier, now) <= SLOWER_MIN
+    let (times, other) = (helper.response_times(), busier.response_times());
+    let is_plausible = match times.expected(now) {
+        0 => times.at_least(now) as f32 <= LATENCY_NOISE,
+        expected => {
+            busier.calls() < CALLS_MIN || (expected as f32 + LATENCY_NOISE) * QUICKER_MAX >= other.usual() as f32
+        }
+    };
+    is_plausible
+        && helper.failures_in_row() <= busier.failures_in_row()
+        && slower(helper, other.expected(now), now) <= SLOWER_MIN
 }
 
-/// Returns how many times slower an endpoint is than a peer at least; 1 if it is not slower, or the peer has never
-/// responded.
-fn slower(own: &EndpointStats, peer: &EndpointStats, now: u64) -> f32 {
-    let (own, expected) = (own.response_times(), peer.response_times().expected(now));
+/// Returns how many times slower than `expected` an endpoint is at least; 1 if it is not slower, or that is unknown.
+fn slower(own: &EndpointStats, expected: u32, now: u64) -> f32 {
+    let own = own.response_times();
     let ratio = (own.at_least(now) as f32 + LATENCY_NOISE) / (expected as f32 + LATENCY_NOISE);
     if expected == 0 || ratio <= SLOWER_MIN {
         return 1.0;

@@ -1,27 +1,28 @@
-//! Decides when an endpoint is ejected, gets a trial request and comes back.
+//! Decides which weight an endpoint has, and when it is ejected, gets a trial request and comes back.
 //!
-//! An ejection is hard (a connection was refused) or soft (its calls fail or are overdue, and those of its peers are
-//! not). Soft ejections are limited to a share of the service, see `ejection`.
+//! An ejection is hard (a connection was refused) or soft (its weight would be too low to notice a recovery). Soft
+//! ejections are limited to a share of the service, see `ejection`.
 
 use std::sync::atomic::Ordering::Relaxed;
 
 use callboard_proto::api::traffic::EjectionCause;
 
-use super::EndpointStats;
+use super::{EndpointStats, Standing};
+use crate::endpoint::clock::millis;
+use crate::endpoint::failure::{Class, Failure};
 use crate::endpoint::load::EjectionMark;
 use crate::endpoint::recent_calls::Verdict;
+use crate::endpoint::weight::Weight;
 
-/// The latency of an endpoint that would be ejected if there were room, in microseconds.
-const PENALTY_MICROS: f32 = 5_000_000.0;
+/// The weight of an endpoint on which the registry has a verdict.
+const SUSPECT: f32 = 1.0 / 32.0;
+/// Keys differ between endpoints, and so do their statuses. They count only after this many in a row.
+const KEYED_IN_ROW: u32 = 12;
 
-/// Why an endpoint is ejected.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Cause {
-    Refused,
-    FailuresInRow,
-    Outlier,
-    Peers,
-}
+// The flags of an ejection for a refused connection, for failures in a row, and for being worse than the peers.
+const REFUSED: u64 = 0;
+const IN_ROW: u64 = EjectionMark::SOFT;
+const WORSE: u64 = EjectionMark::SOFT | EjectionMark::OUTLIER;
 
 impl EndpointStats {
     /// Claims the one trial request to an endpoint whose ejection time is over. True when the caller may call: the
@@ -32,167 +33,157 @@ impl EndpointStats {
             return true;
         }
         // Once per trial, so the exact time is affordable; the coarse clock may have stood still.
-        let clock = self.clock();
-        let now = clock.exact();
-        if seen.until() > now {
-            return false;
-        }
-        let until = now + self.shared().rule().trial();
-        let kept = seen.flags(EjectionMark::SOFT | EjectionMark::OUTLIER | EjectionMark::BY_PEERS);
-        let won = self.load().settle(seen, EjectionMark::new(until, kept | EjectionMark::TRIAL));
-        if won {
-            clock.keep_until(until);
-        }
-        won
+        let now = self.clock().exact();
+        let trial = EjectionMark::new(now + self.shared().rule().trial(), seen.flags(WORSE) | EjectionMark::TRIAL);
+        seen.until() <= now && self.shared().replace_mark(self.load(), seen, trial)
     }
 
-    /// Decides about an ejection after a bad call, which was the `in_row`-th failure in a row.
-    pub(super) fn judge(&self, in_row: u32) {
-        let (shared, mark) = (self.shared(), self.load().mark());
-        let on_trial = mark.has(EjectionMark::TRIAL);
-        let cause = match shared.judge(self.key.0, self.remember(true)) {
-            Verdict::Outlier if shared.rule().outliers.is_some() => Cause::Outlier,
-            Verdict::Alike if on_trial => return self.restore(mark),
-            Verdict::Outlier | Verdict::Open if on_trial || in_row >= shared.rule().failures_max => {
-                Cause::FailuresInRow
-            }
+    /// Returns the share of its calls that the endpoint keeps while it is not ejected.
+    pub(crate) fn weight(&self, now: u64) -> f32 {
+        // An ejected endpoint needs its trial request.
+        let is_suspect = self.is_suspect() && self.load().mark() == EjectionMark::NONE;
+        self.standing.weight.at(now).min(if is_suspect { SUSPECT } else { 1.0 })
+    }
+
+    /// Reports whether the endpoint gets hardly any calls.
+    pub(crate) fn is_avoided(&self, now: u64) -> bool {
+        self.is_ejected(now) || self.weight(now) < Weight::USABLE
+    }
+
+    fn is_suspect(&self) -> bool {
+        self.standing.is_suspect.load(Relaxed) && !self.standing.is_cleared.load(Relaxed)
+    }
+
+    /// Follows the registry's verdict.
+    pub(crate) fn set_suspect(&self, is_suspect: bool) {
+        let is_suspect = is_suspect && self.shared().rule().compares();
+        match (self.standing.is_suspect.swap(is_suspect, Relaxed), is_suspect) {
+            (false, true) => self.shared().suspects.fetch_add(1, Relaxed),
+            (true, false) => self.shared().suspects.fetch_sub(1, Relaxed),
             _ => return,
         };
-        if !self.eject_for(cause) && self.load().mark() == EjectionMark::NONE {
-            // Too many endpoints are ejected. Policies that go by latency avoid this one all the same.
-            self.response_times.penalize();
-            self.latency().observe(PENALTY_MICROS, self.clock().exact());
+        self.standing.is_cleared.store(false, Relaxed);
+    }
+
+    /// Compares the endpoint with its peers after a call that was not good. Returns whether the call is a failure.
+    pub(super) fn judge(&self, failure: Failure, class: Class, key: Option<u64>) -> bool {
+        let (shared, mark, is_certain) = (self.shared(), self.load().mark(), class == Class::Failed);
+        if failure == Failure::Connect {
+            self.count_in_row();
+            self.eject_for(REFUSED);
+            return true;
+        }
+        let Some(bad) = self.remember(class, key) else { return is_certain };
+        shared.bad_calls.fetch_add(1, Relaxed);
+        self.counts.bad.fetch_add(key.is_none().into(), Relaxed);
+        let in_row = if is_certain && failure != Failure::Cancelled { self.count_in_row() } else { 0 };
+        let (now, on_trial) = (self.clock().exact(), mark.has(EjectionMark::TRIAL));
+        let is_unanswered = matches!(failure, Failure::Timeout | Failure::Cancelled);
+        if is_unanswered && mark == EjectionMark::NONE {
+            shared.note_unanswered(now);
+        }
+        let compares = shared.rule().compares() && (is_certain || key.is_none() || bad.trailing_ones() >= KEYED_IN_ROW);
+        let (cause, weight) = match shared.judge(self.key.0, class, bad, self.standing.weight.is_lowered(now)) {
+            _ if is_unanswered && shared.is_overloaded() => return true,
+            Verdict::Worse(weight) if compares => (WORSE, weight),
+            _ if !is_certain => {
+                self.clear();
+                return self.is_suspect();
+            }
+            Verdict::Alike if on_trial => {
+                self.restore(mark);
+                return true;
+            }
+            Verdict::Worse(_) | Verdict::Open if on_trial || in_row >= shared.rule().failures_max => (IN_ROW, 0.0),
+            _ => return true,
+        };
+        if on_trial || weight < Weight::USABLE {
+            self.eject_for(cause);
+        }
+        if self.load().mark() == EjectionMark::NONE && shared.rule().share_max > 0 {
+            self.standing.weight.lower(weight, now);
+            self.clock().keep_until(shared.lowest.lower(weight, now));
+        }
+        true
+    }
+
+    /// Counts a failure or a timeout, and returns how many there were in a row.
+    fn count_in_row(&self) -> u32 {
+        let more = |row: u16| Some(row.saturating_add(1));
+        u32::from(self.counts.failures_in_row.fetch_update(Relaxed, Relaxed, more).unwrap_or(u16::MAX)) + 1
+    }
+
+    /// Ends an ejection for refused connections, because a response has begun.
+    pub(super) fn note_reachable(&self) {
+        let seen = self.load().mark();
+        if seen.flags(EjectionMark::SOFT | EjectionMark::TRIAL) == EjectionMark::TRIAL {
+            self.restore(seen);
         }
     }
 
     /// Ends failures in a row and ejection after a success.
     pub(super) fn clear(&self) {
-        self.failures_in_row.store(0, Relaxed);
+        self.counts.failures_in_row.store(0, Relaxed);
         let seen = self.load().mark();
         // The success of a call that began before the ejection says little about an outlier.
-        if seen == EjectionMark::NONE
-            || seen.flags(EjectionMark::OUTLIER | EjectionMark::TRIAL) == EjectionMark::OUTLIER
-        {
-            return;
+        if seen != EjectionMark::NONE && (seen.has(EjectionMark::TRIAL) || !seen.has(EjectionMark::OUTLIER)) {
+            self.restore(seen);
         }
-        self.restore(seen);
     }
 
     /// Ends the ejection that was read as `seen`.
     fn restore(&self, seen: EjectionMark) {
-        if !self.load().settle(seen, EjectionMark::NONE) {
-            return;
+        if self.shared().replace_mark(self.load(), seen, EjectionMark::NONE) {
+            self.standing.restored_at.store(self.clock().exact(), Relaxed);
+            if !seen.has(EjectionMark::OUTLIER) {
+                self.standing.level.store(0, Relaxed);
+            }
         }
-        if !seen.has(EjectionMark::OUTLIER) {
-            self.level.store(0, Relaxed);
-        }
-        if seen.has(EjectionMark::SOFT) {
-            self.shared().release();
-        }
-        self.shared().unmark();
     }
 
-    /// Ejects the endpoint because a connection was refused.
-    pub(super) fn eject_for_refusal(&self) {
-        self.eject_for(Cause::Refused);
-    }
-
-    /// Ejects an outlier; false when it is ejected already, or too many endpoints are.
-    pub(crate) fn eject(&self) -> bool {
-        self.eject_for(Cause::Outlier)
-    }
-
-    /// Ejects the endpoint because enough other clients did; false as for [`Self::eject`].
-    pub(crate) fn eject_by_peers(&self) -> bool {
-        self.eject_for(Cause::Peers)
-    }
-
-    /// Reports whether the endpoint is ejected because of this client's own calls, not the reports of other clients.
-    pub(crate) fn is_ejected_by_own_calls(&self) -> bool {
-        let seen = self.load().mark();
-        seen != EjectionMark::NONE && !seen.has(EjectionMark::BY_PEERS)
-    }
-
-    /// Returns why it was ejected, until a call to it succeeds again.
+    /// Returns why it is avoided. An ejection lasts until a call succeeds again.
     pub(crate) fn ejection_cause(&self) -> Option<EjectionCause> {
         match self.load().mark() {
-            EjectionMark::NONE => None,
-            mark if mark.has(EjectionMark::BY_PEERS) => Some(EjectionCause::Peers),
+            EjectionMark::NONE if self.is_suspect() => Some(EjectionCause::Peers),
+            EjectionMark::NONE => self.is_avoided(self.clock().coarse()).then_some(EjectionCause::Outlier),
             mark if mark.has(EjectionMark::OUTLIER) => Some(EjectionCause::Outlier),
             mark if mark.has(EjectionMark::SOFT) => Some(EjectionCause::Failures),
             _ => Some(EjectionCause::Connect),
         }
     }
 
-    /// Shortens the next ejection by one level; called for each interval without an ejection.
-    pub(crate) fn relax(&self) {
-        if self.load().mark() == EjectionMark::NONE && self.level.load(Relaxed) > 0 {
-            let less = |level: u16| level.checked_sub(1);
-            // The update fails only if the level is already 0.
-            let _ = self.level.fetch_update(Relaxed, Relaxed, less);
-        }
-    }
-
-    fn eject_for(&self, cause: Cause) -> bool {
-        let (load, shared, clock) = (self.load(), self.shared(), self.clock());
-        let now = clock.exact();
-        let seen = load.mark();
-        let is_ejected = !seen.has(EjectionMark::TRIAL) && seen.until() > now;
-        if is_ejected {
+    fn eject_for(&self, cause: u64) {
+        let (load, shared, now) = (self.load(), self.shared(), self.clock().exact());
+        let (seen, Standing { level, restored_at, weight, .. }) = (load.mark(), &self.standing);
+        if !seen.has(EjectionMark::TRIAL) && seen.until() > now {
             // Calls that began before the ejection fail together: one event, which does not lengthen the ejection. But
             // a refused connection turns a soft ejection into a hard one.
-            let is_hard = cause == Cause::Refused && seen.has(EjectionMark::SOFT);
-            if is_hard && load.settle(seen, EjectionMark::new(seen.until(), seen.flags(EjectionMark::TRIAL))) {
-                shared.release();
+            if cause == REFUSED {
+                shared.replace_mark(load, seen, EjectionMark::new(seen.until(), REFUSED));
             }
-            return false;
+            return;
         }
-        let flags = match cause {
-            Cause::Refused => 0,
-            // After a failed trial the first reason still holds; an ejection by peers then counts as this client's own.
-            Cause::Peers if seen != EjectionMark::NONE => {
-                seen.flags(EjectionMark::SOFT | EjectionMark::OUTLIER | EjectionMark::BY_PEERS)
-            }
-            Cause::Outlier if seen.has(EjectionMark::SOFT) => EjectionMark::SOFT | EjectionMark::OUTLIER,
-            _ if seen != EjectionMark::NONE => seen.flags(EjectionMark::SOFT | EjectionMark::OUTLIER),
-            Cause::FailuresInRow => EjectionMark::SOFT,
-            Cause::Outlier => EjectionMark::SOFT | EjectionMark::OUTLIER,
-            Cause::Peers => EjectionMark::SOFT | EjectionMark::OUTLIER | EjectionMark::BY_PEERS,
-        };
-        let reserved = !seen.has(EjectionMark::SOFT) && flags & EjectionMark::SOFT != 0;
-        if reserved && !shared.reserve() {
-            return false;
+        // After a failed trial the first reason still holds.
+        let is_hard = cause == REFUSED || seen != EjectionMark::NONE && !seen.has(EjectionMark::SOFT);
+        let flags = if is_hard { REFUSED } else { cause | seen.flags(WORSE) };
+        let rule = shared.rule().outliers.as_ref().filter(|_| seen == EjectionMark::NONE);
+        let calm = rule.map_or(0, |rule| now.saturating_sub(restored_at.load(Relaxed)) / millis(rule.interval).max(1));
+        let next = level.load(Relaxed).saturating_sub(calm.try_into().unwrap_or(u16::MAX)).saturating_add(1);
+        let until = now + shared.rule().pause_for(flags == WORSE, next.into(), fastrand::u32(..));
+        if shared.replace_mark(load, seen, EjectionMark::new(until, flags)) {
+            level.store(next, Relaxed);
+            weight.restore();
+            shared.ejections.fetch_add(1, Relaxed);
         }
-        let level = self.level.load(Relaxed).saturating_add(1);
-        let until = now + shared.rule().pause_for(flags & EjectionMark::OUTLIER != 0, level.into(), fastrand::u32(..));
-        if !load.settle(seen, EjectionMark::new(until, flags)) {
-            if reserved {
-                shared.release();
-            }
-            return false;
-        }
-        self.level.store(level, Relaxed);
-        if seen.has(EjectionMark::SOFT) && flags & EjectionMark::SOFT == 0 {
-            shared.release();
-        }
-        if seen == EjectionMark::NONE {
-            shared.mark();
-        }
-        shared.count_ejection();
-        clock.keep_until(until);
-        true
     }
 }
 
 impl Drop for EndpointStats {
     fn drop(&mut self) {
-        // An endpoint that left while ejected must not keep picks of the others on the slow path.
-        let seen = self.load().mark();
-        if seen != EjectionMark::NONE {
-            self.shared().unmark();
-        }
-        if seen.has(EjectionMark::SOFT) {
-            self.shared().release();
+        // An endpoint that left while it was avoided must not keep picks of the others on the slow path.
+        self.set_suspect(false);
+        if self.load().mark() != EjectionMark::NONE {
+            self.restore(self.load().mark());
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Instances that pass their health check and can be broken all the same, and a client that calls them through one front.
 
 use std::convert::Infallible;
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,13 +14,15 @@ use callboard::http::{Dialer, PoolSettings, Protocol, memory};
 use callboard::testing::Registry;
 use callboard::tower::BalanceLayer;
 use http::{Extensions, HeaderMap, Request, Response};
-use http_body::Body;
+use http_body::{Body, Frame};
 use http_body_util::combinators::BoxBody;
-use http_body_util::{BodyExt, Full};
+use http_body_util::{BodyExt, Full, StreamBody};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto;
 use parking_lot::Mutex;
 use reqwest_middleware::{ClientWithMiddleware, Middleware, Next};
+use serde_json::json;
+use tokio::time::Instant;
 use tower::{Layer, ServiceExt, service_fn};
 
 /// The time that a healthy instance takes, before a random tenth is added or subtracted.
@@ -51,12 +54,23 @@ pub(crate) enum Fault {
     Hangs,
     /// It takes twenty times as long.
     Slow,
+    /// It fails a random sixth of its calls.
+    FailsSixth,
+    /// It responds at once with this status, or its equivalent in gRPC.
+    Responds(u16),
+    /// It sends the headers and never the body.
+    Stalls,
+    StallsWithoutLength,
+    /// Its bodies break off.
+    Cuts,
 }
 
 #[derive(Clone, Copy, Default)]
 struct Instance {
     fault: Option<Fault>,
     calls: usize,
+    /// When its queue is empty.
+    busy_until: Option<Instant>,
 }
 
 /// The instances of the service `web`.
@@ -78,26 +92,63 @@ impl Fleet {
         calls.iter().map(|calls| 100.0 * *calls as f64 / total as f64).collect()
     }
 
-    async fn respond(self, port: u16, path: String) -> Result<Response<BoxBody<Bytes, Infallible>>, Infallible> {
-        let Instance { fault, calls } = {
-            let instance = &mut self.instances.lock()[usize::from(port - FIRST_PORT)];
-            instance.calls += 1;
-            *instance
+    /// Returns the fault of the instance, the status of a call, and the time that it takes.
+    fn plan(&self, port: u16, path: &str) -> (Option<Fault>, u16, Duration) {
+        let instance = &mut self.instances.lock()[usize::from(port - FIRST_PORT)];
+        instance.calls += 1;
+        let queued = instance.busy_until.map_or(Duration::ZERO, |until| until - Instant::now());
+        let (status, time) = match (instance.fault, path) {
+            (_, BAD_PATH) | (Some(Fault::Fails), _) => (500, Duration::ZERO),
+            (Some(Fault::FailsHalf), _) if instance.calls % 2 == 1 => (500, Duration::ZERO),
+            (Some(Fault::FailsSixth), _) if fastrand::u8(..6) == 0 => (500, Duration::ZERO),
+            (Some(Fault::Responds(status)), _) => (status, Duration::ZERO),
+            (Some(Fault::Stalls | Fault::StallsWithoutLength), _) => (200, Duration::ZERO),
+            (Some(Fault::Hangs), _) => (200, Duration::MAX),
+            (Some(Fault::Slow), _) => (200, LATENCY * 20),
+            (_, "/missing") => (404, LATENCY / 10),
+            (_, "/long") => (200, LATENCY * 30),
+            (_, "/tail") => (200, LATENCY.div_f64(fastrand::f64().max(0.001))),
+            (_, "/poll") => (200, Duration::from_secs(14).mul_f64(fastrand::f64())),
+            (_, "/shed") if queued > LATENCY * 20 => (503, Duration::ZERO),
+            (_, "/queue" | "/shed") => {
+                (200, *instance.busy_until.insert(Instant::now() + queued + LATENCY * 2) - Instant::now())
+            }
+            _ => (200, LATENCY.mul_f64(0.9 + fastrand::f64() / 5.0)),
         };
-        let fails =
-            path == BAD_PATH || fault == Some(Fault::Fails) || fault == Some(Fault::FailsHalf) && calls % 2 == 1;
-        match fault {
-            _ if fails => {}
-            Some(Fault::Hangs) => std::future::pending().await,
-            Some(Fault::Slow) => tokio::time::sleep(LATENCY * 20).await,
-            _ => tokio::time::sleep(LATENCY.mul_f64(0.9 + fastrand::f64() / 5.0)).await,
+        (instance.fault, status, time)
+    }
+
+    async fn respond(self, port: u16, path: String) -> Result<Response<BoxBody<Bytes, io::Error>>, Infallible> {
+        let (fault, status, time) = self.plan(port, &path);
+        if !time.is_zero() {
+            tokio::time::sleep(time).await;
         }
-        let body = Full::new(Bytes::from_static(b"done"));
+        let frames = |pause: Duration, frame: fn() -> io::Result<Frame<Bytes>>| {
+            let next = move |()| async move {
+                tokio::time::sleep(pause).await;
+                Some((frame(), ()))
+            };
+            StreamBody::new(futures_util::stream::unfold((), next)).boxed()
+        };
+        let (data, mut response) = (|| Ok(Frame::data(Bytes::from_static(b"done"))), Response::builder());
+        let body = match fault {
+            Some(Fault::Stalls | Fault::StallsWithoutLength) => frames(Duration::MAX, data),
+            Some(Fault::Cuts) => frames(LATENCY, || Err(io::ErrorKind::ConnectionReset.into())),
+            _ if path == "/stream" => frames(Duration::from_secs(2), data),
+            _ => Full::from("done").map_err(io::Error::other).boxed(),
+        };
+        if fault == Some(Fault::Stalls) {
+            response = response.header("content-length", 4);
+        }
         if !self.is_grpc {
-            return Ok(Response::builder().status(if fails { 500 } else { 200 }).body(body.boxed()).unwrap());
+            return Ok(response.status(status).body(body).unwrap());
         }
-        let status = ("grpc-status".parse().unwrap(), if fails { "13" } else { "0" }.parse().unwrap());
-        let body = body.with_trailers(std::future::ready(Some(Ok(HeaderMap::from_iter([status])))));
+        let code: u16 = [(200, 0), (400, 3), (401, 16), (404, 5), (429, 8)]
+            .iter()
+            .find(|pair| pair.0 == status)
+            .map_or(13, |pair| pair.1);
+        let trailers = HeaderMap::from_iter([("grpc-status".parse().unwrap(), code.into())]);
+        let body = body.with_trailers(std::future::ready(Some(Ok(trailers))));
         Ok(Response::builder().header("content-type", "application/grpc").body(body.boxed()).unwrap())
     }
 
@@ -145,7 +196,8 @@ pub(crate) struct Caller {
     pub(crate) fleet: Fleet,
     pub(crate) balancer: Balancer,
     call: Box<dyn Fn(&'static str) -> Pending<'static, bool> + Send + Sync>,
-    _held: (Registry, Client),
+    pub(crate) registry: Registry,
+    pub(crate) client: Client,
 }
 
 impl Caller {
@@ -157,10 +209,25 @@ impl Caller {
             registry.add("web", &id, port);
             registry.change(|state| state.alter(&id, |row| row.instance.weights.passing = *weight));
         }
+        Self::calling(front, registry, weights.len(), is_grpc).await
+    }
+
+    /// Registers instances, and one more of the failover target `standby`.
+    pub(crate) async fn with_failover(front: Front, local: u16) -> Caller {
+        let registry = Registry::start();
+        for nth in 0..=local {
+            registry.add(if nth < local { "web" } else { "standby" }, &format!("web-{nth}"), FIRST_PORT + nth);
+        }
+        let resolver = json!({"Kind": "service-resolver", "Name": "web", "Failover": {"*": {"Service": "standby"}}});
+        registry.change(|state| state.put_config(resolver));
+        Self::calling(front, registry, usize::from(local) + 1, false).await
+    }
+
+    async fn calling(front: Front, registry: Registry, instances: usize, is_grpc: bool) -> Caller {
         let client = registry.client().unwrap();
         let balancer = client.balancer("web", Policy::default()).unwrap();
         balancer.ready().await;
-        let instances = Arc::new(Mutex::new(vec![Instance::default(); weights.len()]));
+        let instances = Arc::new(Mutex::new(vec![Instance::default(); instances]));
         let fleet = Fleet { instances, is_grpc: is_grpc || front == Front::Tonic };
         let call: Box<dyn Fn(&'static str) -> Pending<'static, bool> + Send + Sync> = match front {
             Front::Http => {
@@ -199,7 +266,7 @@ impl Caller {
                 })
             }
         };
-        Caller { fleet, balancer, call, _held: (registry, client) }
+        Caller { fleet, balancer, call, registry, client }
     }
 
     /// Makes a call, and returns whether it succeeded.

@@ -3,6 +3,7 @@
 //! `sidecar/benches/gray_failures.py` measures the same scenarios with real programs. `CALLBOARD_SEED` tries another seed.
 
 mod fleet;
+mod incidents;
 
 use std::time::Duration;
 

@@ -1,0 +1,73 @@
+//! Why a call did not succeed, and which outcomes are compared between endpoints.
+
+use std::fmt;
+
+use callboard_proto::api::traffic::FailureCount;
+
+/// Why a call did not succeed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Failure {
+    Status(u16),
+    Grpc(u8),
+    Connect,
+    Broken,
+    Timeout,
+    Cancelled,
+    /// A stream or connection was given up before it delivered anything of note.
+    Silent,
+    Denied,
+    RateLimited,
+    NoEndpoint,
+    Overloaded,
+    /// The application recorded a failure itself.
+    Other,
+}
+
+/// The kinds of outcome that are compared between endpoints, from the most to the least harmless. Those between the
+/// first and the last may be the right response, so they count only against an endpoint whose peers do not give them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Class {
+    Good,
+    NotFound,
+    Redirect,
+    Invalid,
+    Forbidden,
+    Throttled,
+    Silent,
+    Failed,
+}
+
+impl Failure {
+    /// Returns its class; none for a refusal by Callboard itself, which says nothing about an endpoint.
+    pub(crate) fn class(self) -> Option<Class> {
+        Some(match self {
+            Self::Denied | Self::RateLimited | Self::NoEndpoint | Self::Overloaded => return None,
+            Self::Status(404) | Self::Grpc(5) => Class::NotFound,
+            Self::Status(..400) => Class::Redirect,
+            Self::Status(401 | 403) | Self::Grpc(7 | 16) => Class::Forbidden,
+            Self::Status(429) => Class::Throttled,
+            Self::Status(400..500) | Self::Grpc(1 | 3 | 6 | 9..=12) => Class::Invalid,
+            Self::Silent => Class::Silent,
+            _ => Class::Failed,
+        })
+    }
+}
+
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Status(status) => return write!(f, "status {status}"),
+            Self::Grpc(status) => return write!(f, "gRPC status {status}"),
+            Self::Connect => "no connection",
+            Self::Broken => "broken connection",
+            Self::Timeout => "timeout",
+            Self::Cancelled => "cancelled by the caller",
+            Self::Silent => "no data",
+            Self::Denied => FailureCount::DENIED,
+            Self::RateLimited => FailureCount::RATE_LIMITED,
+            Self::NoEndpoint => FailureCount::NO_INSTANCE,
+            Self::Overloaded => "limit of the caller",
+            Self::Other => FailureCount::OTHER,
+        })
+    }
+}
