@@ -24,7 +24,7 @@ await drive(async (page) => {
   await page.goto(`${node}/ui/dc1/overview`);
   await attention.first().getByText(/^\d+% of calls fail/).waitFor();
   await page.locator(".figures li").first().getByText("2 services affected").waitFor();
-  assert.match(await attention.first().innerText(), /Critical\s+api .*api-\d on n1/s);
+  assert.match(await attention.first().innerText(), /Critical\s+api .*api-\d on n1.*\d+ calls: status 500 on GET \//s);
   assert.match(await attention.last().innerText(), /Warning\s+db 1 instance is ejected\s+db-2 on edge: ejected by shop/);
   await accessible(page);
 

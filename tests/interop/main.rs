@@ -32,6 +32,7 @@ mod unmodified;
 mod xds;
 mod xds_accepted;
 mod xds_effects;
+mod xds_verdicts;
 
 use callboard_tests::port::free_port;
 

@@ -61,6 +61,8 @@ pub struct Parts {
     pub events: Events,
     /// The log of recent changes.
     pub changes: ChangeLog,
+    /// The traffic summaries, while this node leads.
+    pub traffic: Arc<parking_lot::Mutex<TrafficTable>>,
     /// The scheduled snapshots.
     pub snapshots: ScheduledSnapshots,
     /// The audit log, if it is on.
@@ -115,7 +117,7 @@ pub struct Api {
     pub(crate) turns: Turns,
     pub(crate) last_answers: LastAnswers,
     pub(crate) feeds: ChangeFeeds,
-    pub(crate) traffic: parking_lot::Mutex<TrafficTable>,
+    pub(crate) traffic: Arc<parking_lot::Mutex<TrafficTable>>,
     pub(crate) timelines: parking_lot::Mutex<Timelines>,
     pub(crate) zipped: GzipCache,
     pub(crate) leave: CancellationToken,
@@ -154,7 +156,7 @@ impl Api {
             turns: Turns::default(),
             last_answers: LastAnswers::default(),
             feeds: ChangeFeeds::default(),
-            traffic: parking_lot::Mutex::default(),
+            traffic: parts.traffic,
             timelines: parking_lot::Mutex::default(),
             zipped: GzipCache::default(),
             leave,

@@ -28,6 +28,7 @@ use callboard_node::replication::Replication;
 use callboard_node::scheduled_snapshots::ScheduledSnapshots;
 use callboard_node::session::{SessionSettings, Sessions};
 use callboard_node::telemetry::Telemetry;
+use callboard_node::traffic::publish_verdicts;
 use callboard_node::{change_log, connect, dns, event, exec, session, telemetry};
 use callboard_proto::NodeName;
 use callboard_registry::Topic;
@@ -176,6 +177,7 @@ impl Server {
         let leave = CancellationToken::new();
         let changes = ChangeLog::default();
         let snapshots = ScheduledSnapshots::new(cluster.clone(), config.snapshots.clone());
+        let traffic = Arc::default();
         let api = Api::new(Parts {
             cluster: cluster.clone(),
             links: links.clone(),
@@ -188,6 +190,7 @@ impl Server {
             events: events.clone(),
             changes: changes.clone(),
             snapshots: snapshots.clone(),
+            traffic: Arc::clone(&traffic),
             audit_log,
             acl: acl.clone(),
             identity: identity.clone(),
@@ -283,6 +286,7 @@ impl Server {
             tasks.spawn(acl::delete_expired_tokens(cluster.clone(), acl::now, stop.clone()));
         }
         tasks.spawn(expire_decisions(cluster.clone(), stop.clone()));
+        tasks.spawn(publish_verdicts(cluster.clone(), traffic, stop.clone()));
         tasks.spawn(acl::follow_leader(acl.clone(), cluster.clone(), stop.clone()));
         tasks.spawn(presence_loss::watch(cluster.clone(), checks.clone(), sessions.clone(), stop.clone()));
         let last_heartbeat =

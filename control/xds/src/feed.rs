@@ -17,6 +17,7 @@ use callboard_node::copies::{Copies, CopyView, instance_for_wan, node_for_wan};
 use callboard_proto::acl::{Level, Resource as AclResource};
 use callboard_proto::api::discovery_chain::{Chain, ChainRequest, Target};
 use callboard_proto::api::health::ServiceEntry;
+use callboard_proto::check::CALLERS_VERDICT;
 use callboard_proto::config_entry::compile::Asked;
 use callboard_proto::config_entry::{ConfigEntry, EntryKind, UpstreamConfig};
 use callboard_proto::filter::Filter;
@@ -242,6 +243,7 @@ impl Feed {
             capacities.insert(target.id.clone(), capacity);
         }
         let shares = before.map_or(&Shares::default(), |before| &before.shares).next(registry, &mut chain, &capacities);
+        shares.move_unserved_splits(registry, &mut chain, &capacities);
         if !shares.returning.is_empty() {
             triggers.after(shares::STEP);
         }
@@ -320,7 +322,10 @@ impl Feed {
             capacity.add(weight, instance.weights.passing.into());
             if weight > 0 {
                 let zone = instance.meta.get(ZONE).or_else(|| node.meta.get(ZONE)).cloned().unwrap_or_default();
-                callable.push(Backend { address, port, weight, zone });
+                let is_suspect = registry
+                    .checks_of(&node.name, &instance.id)
+                    .any(|check| check.id.as_str().starts_with(CALLERS_VERDICT));
+                callable.push(Backend { address, port, weight, zone, is_suspect });
             }
         }
         Ok((callable, listed, capacity))

@@ -58,7 +58,9 @@ mod tests {
     use super::*;
 
     fn backends(ports: std::ops::Range<u16>) -> Vec<Backend> {
-        ports.map(|port| Backend { address: [127, 0, 0, 1].into(), port, weight: 1, zone: "".into() }).collect()
+        ports
+            .map(|port| Backend { address: [127, 0, 0, 1].into(), port, weight: 1, zone: "".into(), is_suspect: false })
+            .collect()
     }
 
     fn lost(before: std::ops::Range<u16>, after: std::ops::Range<u16>) -> usize {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use callboard_proto::api::discovery_chain::{Chain, Target};
+use callboard_proto::api::discovery_chain::{Chain, Node, Target};
 use callboard_proto::config_entry::{ConfigEntry, EntryKind, ServiceResolver};
 use callboard_proto::spill::{self, Capacity, Spill};
 use callboard_registry::Registry;
@@ -59,6 +59,34 @@ impl Shares {
                 .insert(own.id.clone(), shares.into_iter().map(|(target, share)| (target.id.clone(), share)).collect());
         }
         next
+    }
+
+    /// Gives the share of a subset without a usable instance to the other subsets of its service.
+    pub(crate) fn move_unserved_splits(
+        &self,
+        registry: &Registry,
+        chain: &mut Chain,
+        capacities: &BTreeMap<String, Capacity>,
+    ) {
+        let end =
+            |(name, node): (&String, &Node)| Some((name.clone(), chain.targets.get(&node.resolver.as_ref()?.target)?));
+        let ends: BTreeMap<String, &Target> = chain.nodes.iter().filter_map(end).collect();
+        let is_usable = |id: &String| capacities.get(id).is_some_and(|capacity| Spill::default().room(capacity) > 0.0);
+        let is_served =
+            |target: &Target| self.by_target.get(&target.id).into_iter().flatten().any(|(id, _)| is_usable(id));
+        let may_stand_in = |other: &Target, target: &Target| {
+            (&other.service, &other.datacenter) == (&target.service, &target.datacenter)
+                && !resolver(registry, &target.service).is_some_and(spill::has_strict_subsets)
+        };
+        for node in chain.nodes.values_mut() {
+            let parts = node.splits.iter().map(|split| Some((*ends.get(&split.next_node)?, split.weight)));
+            let parts: Vec<_> = parts.collect::<Option<_>>().unwrap_or_default();
+            for (split, (_, share)) in
+                node.splits.iter_mut().zip(spill::without_unserved(&parts, is_served, may_stand_in))
+            {
+                split.weight = share;
+            }
+        }
     }
 }
 

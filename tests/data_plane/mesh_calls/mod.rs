@@ -7,3 +7,4 @@ mod pairs;
 mod stage;
 mod tls;
 mod traefik;
+mod verdicts;

@@ -200,6 +200,8 @@ fn calls_flow_again_after_all_local_instances_are_killed() {
                     std::thread::sleep(Duration::from_millis(10));
                 }
                 println!("{name}: {failed} of {calls} calls failed; calls flow again after {:.0?}", first.unwrap());
+                // gRPC libraries repeat no call whose connection dies under it.
+                assert!(failed == 0 || name == "grpcio", "{name} lost {failed} calls");
             });
         }
     });

@@ -35,7 +35,7 @@ const CAUSES = {
   connect: "no connection could be opened",
   failures: "too many calls in a row failed",
   outlier: "it does worse than the other instances",
-  peers: "other clients have ejected it",
+  peers: "several callers fail at it",
 };
 
 /** @param {{ params: Record<string, string> }} props */

@@ -9,7 +9,7 @@ import { html, useMemo } from "../lib/ui.js";
 import { Icon } from "../parts/icon.js";
 import { Heading, Show } from "../parts/page.js";
 import { isMaintenance, rank, StatusBadge, StatusCounts } from "../parts/status.js";
-import { FailingInstances, figure, statusOf, successRate, total, Unmeasured, useTraffic } from "../parts/traffic.js";
+import { Failures, figure, statusOf, successRate, total, Unmeasured, useTraffic } from "../parts/traffic.js";
 import { FirstService } from "./first-service.js";
 
 /** @typedef {import("../parts/status.js").Check} Check */
@@ -104,7 +104,7 @@ function Attention({ services, problems }) {
                   <${StatusBadge} status=${status} />
                   <div>
                     <a href=${href}>${name}</a> <span class="soft">${what}</span>
-                    ${problem ? html`<${FailingInstances} problem=${problem} max=${3} />` : html`<p class="soft message">${message}</p>`}
+                    ${problem ? html`<${Failures} problem=${problem} max=${3} />` : html`<p class="soft message">${message}</p>`}
                   </div>
                 </li>`,
             )}

@@ -12,7 +12,7 @@ import { Table } from "./table.js";
 
 /** @typedef {{ Caller: string, Service: string, Processes: number, Rate: number, ErrorShare: number, UnansweredShare?: number, P50Ms: number | null, P99Ms: number | null, Ejected: number }} Edge */
 /** @typedef {{ ID: string, Node: string, Rate: number, ErrorShare: number, Ejections: { Caller: string, Cause: string, Processes: number }[] }} Endpoint */
-/** @typedef {{ Service: string, Critical: boolean, Text: string, Instances: { ID: string, Node: string, Text: string }[], Omitted: number }} Problem */
+/** @typedef {{ Service: string, Critical: boolean, Text: string, Instances: { ID: string, Node: string, Text: string }[], Omitted: number, Causes?: { Cause: string, Route: string, Calls: number }[] }} Problem */
 /** @typedef {{ Services: Edge[], Edges: Edge[], Endpoints: Endpoint[], Problems?: Problem[], Incomplete: boolean }} Traffic */
 /** @typedef {{ Rate: number, ErrorShare: number }} Rates */
 
@@ -78,13 +78,15 @@ export function successColumn(calls) {
 /** @param {Problem} problem */
 export const statusOf = ({ Critical }) => (Critical ? "critical" : "warning");
 
-/** The instances of a problem, the worst first. @param {{ problem: Problem, max: number }} props */
-export function FailingInstances({ problem: { Service, Instances, Omitted }, max }) {
+/** The instances and the causes of a problem, the worst first. @param {{ problem: Problem, max: number }} props */
+export function Failures({ problem: { Service, Instances, Omitted, Causes = [] }, max }) {
   const shown = Instances.slice(0, max);
   const more = Instances.length - shown.length + Omitted;
   return html`${shown.map(
     ({ ID, Node, Text }) => html`<p key=${`${Node} ${ID}`} class="soft message"><a href=${link`services/${Service}/instances/${Node}/${ID}`}>${ID}</a> on ${Node}: ${Text}</p>`,
-  )}${shown.length > 0 && more > 0 && html`<p class="soft">and ${count(more, "more instance")}</p>`}`;
+  )}${shown.length > 0 && more > 0 && html`<p class="soft">and ${count(more, "more instance")}</p>`}${Causes.slice(0, max).map(
+    ({ Cause, Route, Calls }) => html`<p key=${`${Cause} ${Route}`} class="soft cause">${count(Calls, "call")}: ${Cause}${Route && html` on <code>${Route}</code>`}</p>`,
+  )}`;
 }
 
 /** @param {Edge} edge */

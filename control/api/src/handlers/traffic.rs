@@ -2,10 +2,10 @@
 
 use std::time::{Duration, Instant, SystemTime};
 
-use callboard_node::traffic::{Selection, TimelineReport, TrafficReport, report, validate};
+use callboard_node::traffic::{Selection, TimelineReport, TrafficReport, is_critical, report, validate};
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::traffic::{INTERVAL_MS, TrafficReceipt, TrafficSummary};
-use callboard_proto::{CheckStatus, InstanceId, NodeName};
+use callboard_proto::{InstanceId, NodeName};
 use callboard_registry::Registry;
 use http::Method;
 
@@ -61,7 +61,7 @@ async fn read(call: &mut Call<'_>) -> Result<Response, Failure> {
     let table = call.api.traffic.lock().at(now);
     let selection = Selection { caller: call.params.filled("caller"), service: call.params.filled("service") };
     let may_read = |resource, name: &str| access.allows(resource, name, Level::Read);
-    let report = report(&table, selection, now, may_read, |node, id| is_critical(&registry, node, id));
+    let report = report(&table, selection, now, may_read, |node, id| is_out_of_use(&registry, node, id));
     let mut response = json(&report, call.pretty());
     if access.left_out() {
         mark_filtered(&mut response);
@@ -92,11 +92,9 @@ async fn timeline(call: &mut Call<'_>) -> Result<Response, Failure> {
     Ok(response)
 }
 
-/// Whether an instance or its node has a critical check; maintenance counts as one.
-fn is_critical(registry: &Registry, node: &str, id: &str) -> bool {
+fn is_out_of_use(registry: &Registry, node: &str, id: &str) -> bool {
     let (Ok(node), Ok(id)) = (NodeName::parse(node), InstanceId::parse(id)) else { return false };
-    let mut checks = registry.checks_of(&node, &id).chain(registry.checks_of(&node, &InstanceId::none()));
-    checks.any(|check| check.status == CheckStatus::Critical)
+    is_critical(registry, &node, &id)
 }
 
 async fn write(call: &mut Call<'_>) -> Result<Response, Failure> {
@@ -118,6 +116,8 @@ async fn write(call: &mut Call<'_>) -> Result<Response, Failure> {
     let term = call.api.cluster.leadership().borrow().term;
     let interval = Duration::from_millis(call.api.traffic.lock().interval_ms().into());
     call.api.timelines.lock().in_term(term).add(&summary, interval, Instant::now());
-    let receipt = call.api.traffic.lock().put(summary, Instant::now());
+    let access = call.access()?;
+    let may_read = |service: &str| access.allows(Resource::Service, service, Level::Read);
+    let receipt = call.api.traffic.lock().put(summary, may_read, Instant::now());
     Ok(json(&receipt, call.pretty()))
 }

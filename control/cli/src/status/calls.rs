@@ -1,6 +1,7 @@
 //! The calls that SDKs and sidecars report: reads the leader's verdict, and turns it into problems with remedies.
 
 use callboard_node::traffic::{CallProblem, TrafficReport};
+use callboard_proto::api::traffic::FailureCount;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 
 use super::report::{Calls, Report};
@@ -62,7 +63,10 @@ pub(super) fn judge(report: &mut Report, seen: &Sight<TrafficReport>) {
 
 fn remedy(problem: &CallProblem) -> String {
     let service = &problem.service;
+    let cause = problem.causes.first().map_or("", |row| &row.cause);
     let first = match problem.instances.first() {
+        _ if cause == FailureCount::DENIED => format!("callboard intention match {service} lists who may call it"),
+        _ if cause == FailureCount::RATE_LIMITED => format!("raise the rate limit of {service}, or slow its callers"),
         _ if problem.alike => "look at what the instances share: a dependency, a release, their load".to_owned(),
         Some(worst) => format!("look at the log of {} on {}, and restart or drain it", worst.id, worst.node),
         None => format!("callboard resolve {service} -explain says whether an instance can be called"),

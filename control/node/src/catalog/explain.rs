@@ -147,7 +147,7 @@ pub fn explain(facts: Facts, service: &str, caller: &Caller<'_>) -> Result<Expla
             reached.push((service.to_owned(), None));
         }
         Some(resolved) => {
-            let chosen = resolved.rules().choose(call, key, 0);
+            let chosen = resolved.choose(call, key, 0);
             match routes.get(chosen.route) {
                 Some(route) => steps.push(format!("route {} of {} matches: {route}", chosen.route + 1, routes.len())),
                 None if routes.is_empty() => {}
@@ -205,10 +205,15 @@ fn follow<'a>(
     let hash = chosen.hash.filter(|_| chosen.cookie.is_none());
     let parts: Vec<(usize, f64)> = match hash {
         Some(_) => vec![(chosen.target, 1.0)],
-        None => chosen.action.shares().collect(),
+        None => resolved.split(chosen.action),
     };
     for (target, part) in parts {
         let label = label(&targets[target]);
+        if part == 0.0 {
+            steps.push(format!("{label} has no healthy instance: the other subsets get its share"));
+            reached.push((targets[target].service.to_string(), Some(&targets[target])));
+            continue;
+        }
         let sticky = if hash.is_some() { ", always the same for this call's key" } else { "" };
         steps.push(format!("{} go to {label}{sticky}", percent(part)));
         let mut divided = resolved.shares(target, cut_off);

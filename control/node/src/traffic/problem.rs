@@ -5,7 +5,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use callboard_proto::api::traffic::EjectionCause;
+use callboard_proto::api::traffic::{EjectionCause, FailureCount};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -39,6 +39,9 @@ pub struct CallProblem {
     pub instances: Vec<FailingInstance>,
     /// The number of further such instances.
     pub(crate) omitted: usize,
+    /// The failed calls by cause and route, the most frequent first; at most 12 rows.
+    #[serde(default)]
+    pub causes: Vec<FailureCount>,
 }
 
 /// An instance that fails or is ejected.
@@ -64,8 +67,19 @@ pub(super) struct InstanceCalls<'a> {
 }
 
 impl CallProblem {
-    /// The problem and its worst instances as one sentence.
+    /// The problem, its worst instances and its main causes as one sentence.
     pub fn sentence(&self) -> String {
+        let causes = self.causes.iter().take(NAMES_MAX).map(|row| match row.route.as_str() {
+            "" => format!("{} ({})", row.cause, row.calls),
+            route => format!("{} on {route} ({})", row.cause, row.calls),
+        });
+        match causes.collect::<Vec<_>>().join(", ").as_str() {
+            "" => self.with_instances(),
+            causes => format!("{}; cause: {causes}", self.with_instances()),
+        }
+    }
+
+    fn with_instances(&self) -> String {
         let shown = self.instances.iter().take(NAMES_MAX);
         let more = self.instances.len() - shown.len() + self.omitted;
         let mut parts: Vec<String> = match self.alike {
@@ -115,7 +129,7 @@ pub(super) fn judge(
     let named = failing.iter().filter(|at| may_read_node(at.node)).take(INSTANCES_MAX);
     let instances: Vec<_> = named.map(|at| describe(at)).collect();
     let (critical, omitted) = (reaches(calls, CRITICAL), failing.len() - instances.len());
-    Some(CallProblem { service: service.to_owned(), critical, text, alike, instances, omitted })
+    Some(CallProblem { service: service.to_owned(), critical, text, alike, instances, omitted, causes: Vec::new() })
 }
 
 /// A cause of ejection in a few words.

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
 use callboard_proto::acl::Resource;
-use callboard_proto::api::traffic::{BOUNDS_US, EjectionCause, EndpointCalls, INTERVAL_MS, ServiceCalls};
+use callboard_proto::api::traffic::{BOUNDS_US, EjectionCause, EndpointCalls, FailureCount, INTERVAL_MS, ServiceCalls};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -166,6 +166,7 @@ pub fn report(
             continue;
         };
         service.all.add(calls, seconds);
+        service.failures.extend(&calls.failures);
         service.listed.push((caller, seconds, &calls.endpoints));
         if let Some(edge) = row(&mut edges, (caller, &calls.service), PAIRS_MAX, &mut report.incomplete) {
             edge.add(calls, seconds);
@@ -174,6 +175,7 @@ pub fn report(
     for ((caller, name), pair) in table.pairs.iter().filter(|((caller, service), _)| is_shown(caller, service)) {
         let Some(service) = row(&mut services, name, SERVICE_ROWS_MAX, &mut report.incomplete) else { continue };
         service.last.push(&pair.last);
+        service.earlier_failures.extend(&pair.failure);
         row(&mut edges, (caller, name), PAIRS_MAX, &mut report.incomplete);
     }
     report.edges = edges.iter().map(|((caller, service), sum)| sum.figures(caller, service)).collect();
@@ -193,7 +195,8 @@ pub fn report(
             let ejections = sum.ejections.keys().filter(|_| !is_out_of_use(node, id)).copied().collect();
             InstanceCalls { id, node, counts: sum.rates.counts, ejections }
         });
-        problems.extend(judge(name, sample, &instances.collect::<Vec<_>>(), may_read_node));
+        let problem = judge(name, sample, &instances.collect::<Vec<_>>(), may_read_node);
+        problems.extend(problem.map(|problem| CallProblem { causes: service.causes(), ..problem }));
     }
     problems.sort_by_key(|problem| !problem.critical);
     report.incomplete |= problems.len() > PROBLEMS_MAX;
@@ -246,6 +249,8 @@ impl Rates {
 struct ServiceSum<'a> {
     all: Sum<'a>,
     last: Vec<&'a LastCalls>,
+    failures: Vec<&'a FailureCount>,
+    earlier_failures: Vec<&'a FailureCount>,
     /// The caller, the seconds and the endpoints of each summary. Added up only when they are needed.
     listed: Vec<(&'a str, f64, &'a [EndpointCalls])>,
 }
@@ -259,6 +264,16 @@ impl<'a> ServiceSum<'a> {
         }
         let earlier = LastCalls::sample(&self.last, now);
         if earlier.calls() > present.calls() { earlier } else { present }
+    }
+
+    /// The failures of the last summaries. If they have none, as during an ejection, the last known ones.
+    fn causes(&self) -> Vec<FailureCount> {
+        let mut rows = if self.failures.is_empty() { &self.earlier_failures } else { &self.failures }.clone();
+        rows.sort_by_key(|row| Reverse(row.calls));
+        let mut causes = Vec::new();
+        rows.into_iter().for_each(|row| row.clone().add_to(&mut causes));
+        causes.sort_by_key(|row| Reverse(row.calls));
+        causes
     }
 
     /// By ID and node. If there are too many, those that fail or are ejected are kept.

@@ -5,7 +5,8 @@ use std::time::{Duration, Instant};
 
 use callboard_proto::ServiceName;
 use callboard_proto::api::traffic::{
-    ENDPOINTS_MAX, EndpointCalls, INTERVAL_MS, SERVICES_MAX, ServiceCalls, TrafficReceipt, TrafficSummary,
+    ENDPOINTS_MAX, EndpointCalls, FAILURE_TEXT_MAX, FAILURES_MAX, FailureCount, INTERVAL_MS, SERVICES_MAX,
+    ServiceCalls, TrafficReceipt, TrafficSummary,
 };
 use imbl::OrdMap;
 use tracing::warn;
@@ -43,6 +44,8 @@ pub struct TrafficTable {
 #[derive(Debug, Clone)]
 pub(super) struct Stored {
     pub(super) summary: Arc<TrafficSummary>,
+    /// A bit for each of its services that its token may read.
+    readable: u128,
     size: usize,
     expires: Instant,
 }
@@ -51,6 +54,8 @@ pub(super) struct Stored {
 #[derive(Debug, Clone)]
 pub(super) struct Pair {
     pub(super) last: LastCalls,
+    /// The most frequent failure of the last summary that had one.
+    pub(super) failure: Option<FailureCount>,
     reported: Instant,
 }
 
@@ -72,13 +77,22 @@ pub fn validate(summary: &TrafficSummary) -> Result<(), String> {
     }
     for calls in &summary.services {
         ServiceName::parse(&calls.service).map_err(|error| format!("Invalid Service: {error}"))?;
+        let is_text =
+            |text: &str| text.len() <= FAILURE_TEXT_MAX && text.bytes().all(|byte| matches!(byte, b' '..=b'~'));
+        if calls.failures.len() > FAILURES_MAX
+            || !calls.failures.iter().all(|row| is_text(&row.cause) && is_text(&row.route))
+        {
+            return Err(format!(
+                "Invalid Failures: at most {FAILURES_MAX}, with texts of {FAILURE_TEXT_MAX} printable ASCII characters"
+            ));
+        }
     }
     Ok(())
 }
 
 impl TrafficTable {
-    /// Replaces the last summary of a process by a valid one.
-    pub fn put(&mut self, summary: TrafficSummary, now: Instant) -> TrafficReceipt {
+    /// Replaces the last summary of a process by a valid one. `may_read` tells which services its token may read.
+    pub fn put(&mut self, summary: TrafficSummary, may_read: impl Fn(&str) -> bool, now: Instant) -> TrafficReceipt {
         self.expire(now);
         let key = (summary.caller.clone(), summary.process.clone());
         self.remove(&key);
@@ -94,15 +108,21 @@ impl TrafficTable {
         for calls in &summary.services {
             let pair = (summary.caller.clone(), calls.service.clone());
             if self.pairs.len() < PAIRS_MAX || self.pairs.contains_key(&pair) {
-                let pair = self.pairs.entry(pair).or_insert_with(|| Pair { last: LastCalls::default(), reported: now });
+                let pair = self.pairs.entry(pair).or_insert_with(|| Pair {
+                    last: LastCalls::default(),
+                    failure: None,
+                    reported: now,
+                });
                 pair.reported = now;
+                pair.failure = calls.failures.iter().max_by_key(|row| row.calls).cloned().or(pair.failure.take());
                 pair.last.push(Counts::new(calls.calls, calls.errors, calls.unanswered), now);
             }
         }
         // One summary may be lost.
         let expires = now + Duration::from_millis(receipt.next_ms.into()) * 5 / 2;
         self.size += size;
-        self.summaries.insert(key, Stored { summary: Arc::new(summary), size, expires });
+        let readable = summary.services.iter().rfold(0, |bits, calls| bits << 1 | u128::from(may_read(&calls.service)));
+        self.summaries.insert(key, Stored { summary: Arc::new(summary), readable, size, expires });
         receipt
     }
 
@@ -116,6 +136,14 @@ impl TrafficTable {
     pub fn at(&mut self, now: Instant) -> Self {
         self.expire(now);
         self.clone()
+    }
+
+    /// The calls to those services that their reporter may read. A process cannot have called any other.
+    pub(super) fn readable_calls(&self) -> impl Iterator<Item = &ServiceCalls> {
+        self.summaries.values().flat_map(|stored| {
+            let numbered = stored.summary.services.iter().zip(0..u128::BITS);
+            numbered.filter(|(_, bit)| stored.readable >> bit & 1 == 1).map(|(calls, _)| calls)
+        })
     }
 
     fn remove(&mut self, key: &(String, String)) {
@@ -142,7 +170,8 @@ impl TrafficTable {
 fn size(summary: &TrafficSummary) -> usize {
     let of_service = |calls: &ServiceCalls| {
         let names: usize = calls.endpoints.iter().map(|endpoint| endpoint.id.len() + endpoint.node.len()).sum();
-        calls.service.len() + calls.endpoints.capacity() * size_of::<EndpointCalls>() + names
+        let failures = calls.failures.capacity() * (size_of::<FailureCount>() + 2 * FAILURE_TEXT_MAX);
+        calls.service.len() + failures + calls.endpoints.capacity() * size_of::<EndpointCalls>() + names
     };
     let services = summary.services.capacity() * size_of::<ServiceCalls>();
     512 + 2 * summary.caller.len() + services + summary.services.iter().map(of_service).sum::<usize>()

@@ -29,7 +29,7 @@ fn put(table: &mut TrafficTable, instances: &[Instance], now: Instant) {
     let sum = |field: fn(&Instance) -> u64| instances.iter().map(field).sum::<u64>();
     let calls = json!({"Service": "db", "Calls": sum(|at| at.0), "Errors": sum(|at| at.1),
         "Unanswered": sum(|at| at.2), "Endpoints": endpoints.collect::<Vec<_>>()});
-    table.put(summary("web", "a", 5000, &calls), now);
+    table.put(summary("web", "a", 5000, &calls), |_| true, now);
 }
 
 /// The problem of `db` for a reader who may not see `hidden`, while the instance `out` is critical; empty without one.
@@ -120,7 +120,7 @@ fn processes_add_up_as_far_as_they_are_readable() {
         "Endpoints": [{"ID": "db-1", "Node": "n1", "Calls": 10, "Errors": 10, "Ejected": "failures"}],
     });
     for (caller, process, period) in [("web", "a", 1), ("web", "a", 5000), ("web", "b", 10_000), ("job", "a", 1000)] {
-        assert!(table.put(summary(caller, process, period, &calls), now).stored);
+        assert!(table.put(summary(caller, process, period, &calls), |_| true, now).stored);
     }
     assert_eq!(shown(&table, "")["Services"][0]["Rate"], 130.0);
     let of_web = shown(&table, "job");
@@ -137,7 +137,7 @@ fn processes_add_up_as_far_as_they_are_readable() {
 #[test]
 fn a_silent_process_stops_counting_before_its_edge_goes() {
     let (mut table, now) = (TrafficTable::default(), Instant::now());
-    table.put(summary("web", "a", 1000, &json!({"Service": "db", "Calls": 7})), now);
+    table.put(summary("web", "a", 1000, &json!({"Service": "db", "Calls": 7})), |_| true, now);
     let mut rate = |seconds| shown(&table.at(now + Duration::from_secs(seconds)), "")["Edges"][0]["Rate"].as_f64();
     assert_eq!([rate(11), rate(13), rate(301)], [Some(7.0), Some(0.0), None]);
 }
@@ -149,12 +149,12 @@ fn a_full_table_says_so_and_recovers() {
     let mut large = summary("web", "", 1, &calls);
     let mut receipts = (0..3000).map(|process| {
         large.process = process.to_string();
-        table.put(large.clone(), now)
+        table.put(large.clone(), |_| true, now)
     });
     let refused = receipts.find(|receipt| !receipt.stored).unwrap();
     assert!(refused.next_ms > 9000, "many processes report less often: {refused:?}");
     assert_eq!(shown(&table, "")["Incomplete"], true);
-    assert!(table.put(large, now + Duration::from_secs(61)).stored);
+    assert!(table.put(large, |_| true, now + Duration::from_secs(61)).stored);
     assert_eq!(shown(&table, "")["Incomplete"], false);
 }
 

@@ -17,8 +17,8 @@ use crate::message::{
 const FAILURES: u32 = 5;
 /// The default maximum share of instances that are ejected, in percent. The clients' own 10 % would eject none of nine.
 const EJECTED_SHARE: u32 = 50;
-/// The same with a failover to another datacenter: Envoy calls a dead local instance until it is ejected.
-const EJECTED_SHARE_WITH_REMOTE: u32 = 99;
+/// The same with a failover: Envoy calls a failing instance until it is ejected.
+const EJECTED_SHARE_WITH_FAILOVER: u32 = 99;
 /// gRPC clients eject by the share of failures in an interval, in percent.
 const FAILURE_SHARE: u32 = 50;
 /// Stands for no limit of concurrent calls. Without a value, gRPC fails calls above 1,024; Java's integers are signed.
@@ -41,10 +41,8 @@ pub(super) fn cluster(input: &Input<'_>, end: &End<'_>) -> Cluster {
     let stats = input.chain.targets.get(target).map(|target| target.name.clone()).unwrap_or_default();
     // gRPC clients avoid an instance that refuses connections by themselves; Envoy has to eject it.
     let check = settings.passive_health_check.clone().or_else(|| (!input.client.is_grpc()).then(Default::default));
-    let datacenter = |id: &String| input.chain.targets.get(id).map(|target| &target.datacenter);
-    let mut failover = end.resolver.failover.iter().flat_map(|failover| &failover.targets);
-    let has_remote = failover.any(|other| datacenter(other) != datacenter(target));
-    let ejected_share = if has_remote { EJECTED_SHARE_WITH_REMOTE } else { EJECTED_SHARE };
+    let has_failover = end.resolver.failover.is_some();
+    let ejected_share = if has_failover { EJECTED_SHARE_WITH_FAILOVER } else { EJECTED_SHARE };
     let cluster = Cluster {
         name,
         // The name under which Consul's users find a cluster in Envoy's metrics.
@@ -52,10 +50,14 @@ pub(super) fn cluster(input: &Input<'_>, end: &End<'_>) -> Cluster {
         discovery_type: Some(Cluster::EDS),
         eds_cluster_config: Some(source),
         connect_timeout: connect_timeout.map(Into::into),
-        circuit_breakers: circuit_breakers(settings.limits.as_ref(), input.client),
+        circuit_breakers: circuit_breakers(settings.limits.as_ref(), input.client, has_failover),
         outlier_detection: check.map(|check| outlier_detection(&check, ejected_share, input.client)),
-        // Critical instances are never called, however many there are.
-        common_lb_config: Some(CommonLbConfig { healthy_panic_threshold: Some(Percent { value: 0.0 }) }),
+        common_lb_config: Some(CommonLbConfig {
+            // Critical instances are never called, however many there are.
+            healthy_panic_threshold: Some(Percent { value: 0.0 }),
+            // Envoy would go on calling an ejected instance for up to a second.
+            update_merge_window: Some(Duration::ZERO.into()),
+        }),
         typed_extension_protocol_options: http_version(&input.chain.protocol),
         ..Cluster::default()
     };
@@ -78,14 +80,20 @@ pub(super) fn http_version(protocol: &str) -> BTreeMap<String, crate::message::A
     BTreeMap::from([("envoy.extensions.upstreams.http.v3.HttpProtocolOptions".to_owned(), options.to_any())])
 }
 
-fn circuit_breakers(limits: Option<&UpstreamLimits>, client: ClientKind) -> Option<CircuitBreakers> {
-    let limits = limits.cloned().or_else(|| client.is_grpc().then(Default::default))?;
+fn circuit_breakers(
+    limits: Option<&UpstreamLimits>,
+    client: ClientKind,
+    has_failover: bool,
+) -> Option<CircuitBreakers> {
+    let limits = limits.cloned().or_else(|| (client.is_grpc() || has_failover).then(Default::default))?;
     // In an entry, 0 stands for the default. A client would refuse every call.
     let given = |limit: Option<u32>| limit.filter(|limit| *limit > 0).map(|limit| limit.min(UNLIMITED));
     let thresholds = Thresholds {
         max_connections: given(limits.max_connections),
         max_pending_requests: given(limits.max_pending_requests),
         max_requests: given(limits.max_concurrent_requests).or(client.is_grpc().then_some(UNLIMITED)),
+        // When a target dies, every call needs a retry. Envoy allows three at a time.
+        max_retries: has_failover.then_some(UNLIMITED),
     };
     Some(CircuitBreakers { thresholds: vec![thresholds] })
 }

@@ -2,7 +2,8 @@
 //!
 //! The caller's zone comes first. gRPC clients leave a priority only when all of its instances fail, so a small local
 //! zone would get all calls: below 1/1.4 of the mean zone's size, the other zones share its priority and take over a
-//! part in proportion. For the same reason, targets that divide the calls share the first priority.
+//! part in proportion. For the same reason, targets that divide the calls share the first priority. Instances at which
+//! several callers fail have the last priority of their target.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -36,7 +37,9 @@ pub(super) fn assignment(input: &Input<'_>, end: &End<'_>) -> ClusterLoadAssignm
     let (mut first, mut later) = (Vec::new(), Vec::new());
     for ((target, share), backends) in targets.zip(&found) {
         let region = if *target == end.resolver.target { "" } else { target.as_str() };
-        let mut levels = levels(backends, region, input.zone, grouping).into_iter();
+        let (suspects, others): (Vec<_>, Vec<_>) = backends.iter().cloned().partition(|backend| backend.is_suspect);
+        let suspects = levels(&suspects, &format!("avoided/{region}"), "", grouping);
+        let mut levels = levels(&others, region, input.zone, grouping).into_iter().chain(suspects);
         if called.len() > 1
             && *share > 0.0
             && let Some(level) = levels.next()
@@ -145,6 +148,7 @@ mod tests {
             port: place as u16 + 1,
             weight: *weight,
             zone: (*zone).into(),
+            is_suspect: false,
         };
         zones.iter().enumerate().map(backend).collect()
     }

@@ -18,6 +18,8 @@ pub(crate) struct Backend {
     pub(crate) port: u16,
     pub(crate) weight: u32,
     pub(crate) zone: Text,
+    /// Whether several callers fail at it.
+    pub(crate) is_suspect: bool,
 }
 
 /// The kind of xDS client, which determines the features that it supports.

@@ -11,8 +11,8 @@ use super::cluster::time;
 use super::input::{ClientKind, Input};
 use crate::message::{
     ClusterWeight, HashConnection, HashCookie, HashHeader, HashPolicy, HashQuery, HeaderMatcher, HeaderValue,
-    HeaderValueOption, MaxStreamDuration, QueryParameterMatcher, RetryPolicy, Route, RouteAction, RouteMatch, Span,
-    StringMatcher, WeightedCluster,
+    HeaderValueOption, MaxStreamDuration, PreviousHosts, PreviousPriorities, QueryParameterMatcher, RetryPlugin,
+    RetryPolicy, Route, RouteAction, RouteMatch, Span, StringMatcher, Typed as _, WeightedCluster,
 };
 
 /// The routes in order. The last one matches every request.
@@ -151,7 +151,24 @@ fn common(input: &Input<'_>, resolver: &ResolverNode, policy: Option<&LoadBalanc
     // Without a timeout, Envoy ends requests after 15 s, which would cut the streams of gRPC.
     let none = (input.client == ClientKind::Envoy && input.chain.protocol == "grpc").then(Span::default);
     limit(input.client, timeout.or(none), &mut action);
+    if input.client == ClientKind::Envoy && input.ends().any(|end| end.resolver.failover.is_some()) {
+        action.retry_policy = Some(failover_retries());
+    }
     action
+}
+
+/// Repeats a request that was not sent: at two instances of a priority, then at the next priority.
+fn failover_retries() -> RetryPolicy {
+    let plugin = |name: &str, config| RetryPlugin { name: name.to_owned(), typed_config: Some(config) };
+    let priorities = PreviousPriorities { update_frequency: 2 }.to_any();
+    RetryPolicy {
+        retry_on: "connect-failure,refused-stream".to_owned(),
+        num_retries: Some(7),
+        retry_priority: Some(plugin("envoy.retry_priorities.previous_priorities", priorities)),
+        retry_host_predicate: vec![plugin("envoy.retry_host_predicates.previous_hosts", PreviousHosts {}.to_any())],
+        host_selection_retry_max_attempts: 5,
+        retriable_status_codes: Vec::new(),
+    }
 }
 
 /// Limits the time of a whole request.
@@ -170,7 +187,7 @@ fn follow(client: ClientKind, to: &RouteDestination, action: &mut RouteAction) {
     if let Some(timeout) = time(to.request_timeout) {
         limit(client, Some(timeout.into()), action);
     }
-    action.retry_policy = retries(client, to);
+    action.retry_policy = retries(client, to).or(action.retry_policy.take());
     if client == ClientKind::Envoy {
         action.idle_timeout = time(to.idle_timeout).map(Into::into);
         action.prefix_rewrite.clone_from(&to.prefix_rewrite);
@@ -201,6 +218,7 @@ fn retries(client: ClientKind, to: &RouteDestination) -> Option<RetryPolicy> {
         retry_on: conditions.join(","),
         num_retries: Some(count).filter(|retries| *retries > 0),
         retriable_status_codes: codes,
+        ..RetryPolicy::default()
     })
 }
 

@@ -75,6 +75,8 @@ pub(crate) struct Thresholds {
     pub(crate) max_pending_requests: Option<u32>,
     #[prost(message, optional, tag = "4")]
     pub(crate) max_requests: Option<u32>,
+    #[prost(message, optional, tag = "5")]
+    pub(crate) max_retries: Option<u32>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -113,6 +115,8 @@ pub(crate) struct RingHashLbConfig {
 pub(crate) struct CommonLbConfig {
     #[prost(message, optional, tag = "1")]
     pub(crate) healthy_panic_threshold: Option<Percent>,
+    #[prost(message, optional, tag = "4")]
+    pub(crate) update_merge_window: Option<Span>,
 }
 
 #[derive(Clone, PartialEq, Message)]

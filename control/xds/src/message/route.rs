@@ -2,7 +2,7 @@
 
 use prost::Message;
 
-use super::{HeaderValueOption, RegexMatcher, Span, StringMatcher};
+use super::{Any, HeaderValueOption, RegexMatcher, Span, StringMatcher};
 
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct RouteConfiguration {
@@ -127,9 +127,33 @@ pub(crate) struct RetryPolicy {
     pub(crate) retry_on: String,
     #[prost(message, optional, tag = "2")]
     pub(crate) num_retries: Option<u32>,
+    #[prost(message, optional, tag = "4")]
+    pub(crate) retry_priority: Option<RetryPlugin>,
+    #[prost(message, repeated, tag = "5")]
+    pub(crate) retry_host_predicate: Vec<RetryPlugin>,
+    #[prost(int64, tag = "6")]
+    pub(crate) host_selection_retry_max_attempts: i64,
     #[prost(uint32, repeated, tag = "7")]
     pub(crate) retriable_status_codes: Vec<u32>,
 }
+
+/// `RetryPriority` or `RetryHostPredicate`.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct RetryPlugin {
+    #[prost(string, tag = "1")]
+    pub(crate) name: String,
+    #[prost(message, optional, tag = "3")]
+    pub(crate) typed_config: Option<Any>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct PreviousPriorities {
+    #[prost(int32, tag = "1")]
+    pub(crate) update_frequency: i32,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct PreviousHosts {}
 
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct HashPolicy {
@@ -179,4 +203,8 @@ pub(crate) struct MaxStreamDuration {
     pub(crate) max_stream_duration: Option<Span>,
 }
 
-super::typed! { RouteConfiguration = "config.route.v3.RouteConfiguration" }
+super::typed! {
+    RouteConfiguration = "config.route.v3.RouteConfiguration",
+    PreviousPriorities = "extensions.retry.priority.previous_priorities.v3.PreviousPrioritiesConfig",
+    PreviousHosts = "extensions.retry.host.previous_hosts.v3.PreviousHostsPredicate",
+}

@@ -10,7 +10,7 @@ import { html, useMemo } from "../../lib/ui.js";
 import { Checks } from "../../parts/checks.js";
 import { Empty, Heading, IfReadable, Show, Tabs } from "../../parts/page.js";
 import { StatusBadge, StatusCounts, worst } from "../../parts/status.js";
-import { FailingInstances, figure, statusOf, Success, total, Unmeasured, useTraffic } from "../../parts/traffic.js";
+import { Failures, figure, statusOf, Success, total, Unmeasured, useTraffic } from "../../parts/traffic.js";
 import { Callers } from "./callers.js";
 import { History } from "./history.js";
 import { Instances } from "./instances.js";
@@ -54,7 +54,7 @@ export default function Service({ params: { name, tab } }) {
       up=${{ label: "Services", href: link`services` }}
       facts=${entries && !needsSignIn && html`${calls.Rate > 0 && html`<span><${Success} of=${calls} /> success, ${figure(calls.Rate)} calls/s</span>`}<span>${count(entries.length, "instance")}</span><${StatusCounts} counts=${counts} of="instance" />`}
     />
-    ${problem && html`<section class="card call-problem" aria-label="Failing calls"><${StatusBadge} status=${statusOf(problem)}>${problem.Text}<//><${FailingInstances} problem=${problem} max=${5} /></section>`}
+    ${problem && html`<section class="card call-problem" aria-label="Failing calls"><${StatusBadge} status=${statusOf(problem)}>${problem.Text}<//><${Failures} problem=${problem} max=${5} /></section>`}
     <${Show} data=${data} what="this service">
       ${() => needsSignIn ? html`<${IfReadable} what="services" needs=${["service", "node"]} />` : html`<${Tabs} tabs=${tabs} chosen=${tab === "topology" || tab === "intentions" ? "callers" : tab} href=${(/** @type {string} */ key) => link`services/${name}/` + key} />`}
     <//>

@@ -10,7 +10,7 @@ use callboard_proto::api::check::{CheckRequest, CheckUpdate};
 use callboard_proto::api::decode::{Unknown, from_slice};
 use callboard_proto::api::health::HealthCheck;
 use callboard_proto::api::query::ReadOptions;
-use callboard_proto::check::SERF_HEALTH;
+use callboard_proto::check::{CALLERS_VERDICT, SERF_HEALTH};
 use callboard_proto::definition::Figures;
 use callboard_proto::text::Text;
 use callboard_proto::{Check, CheckId, CheckStatus, Index, InstanceId};
@@ -117,7 +117,7 @@ fn checks(call: &Call<'_>) -> Result<Response, Failure> {
             let (resource, name) = of_check(check);
             access.allows(resource, name, Level::Read)
         })
-        .filter(|check| check.id.as_str() != SERF_HEALTH)
+        .filter(|check| check.id.as_str() != SERF_HEALTH && !check.id.as_str().starts_with(CALLERS_VERDICT))
         .map(|check| (&check.id, shown(call.api, check)))
         .filter(|(_, check)| filter.matches(check))
         .collect();
