@@ -70,7 +70,7 @@ impl ResponseClassifier {
             None if !is_grpc && status != StatusCode::SWITCHING_PROTOCOLS => return Awaited::Body,
             // An endpoint that sheds load has failed, whichever status it gives.
             Some(failure) if undelivered.is_some() && failure.class() != Some(Class::Failed) => {
-                picked.record(Outcome::Failed)
+                picked.record(Outcome::Failed);
             }
             failure => picked.end(failure),
         }

@@ -207,9 +207,10 @@ impl AsyncRead for ServiceStream {
         let read = ready!(Pin::new(&mut this.stream).poll_read(cx, buf));
         if buf.filled().len() > before {
             this.received();
-        } else if read.is_ok() && room > 0 && this.written && this.recorded == Recorded::Nothing {
-            // The endpoint closed the connection without responding.
-            this.broke();
+        } else if read.is_ok() && room > 0 && this.recorded == Recorded::Nothing {
+            // The endpoint closed the connection without a byte. In some protocols it would have spoken first.
+            this.recorded = Recorded::Failure;
+            if this.written { this.picked.record_broken() } else { this.picked.record_silence() }
         }
         this.check(read)
     }

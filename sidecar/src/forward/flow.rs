@@ -6,7 +6,7 @@
 use std::future::{Future, poll_fn};
 use std::io;
 use std::pin::pin;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 use std::task::Poll;
 use std::time::Duration;
@@ -44,20 +44,14 @@ pub(crate) struct Flow<'a> {
     counters: &'a Counters,
     /// Indexed by the sending side.
     bytes: [AtomicU64; 2],
-    has_client_ended: AtomicBool,
+    first_to_end: OnceLock<Side>,
     broken: OnceLock<(Side, String)>,
 }
 
 impl<'a> Flow<'a> {
     /// Begins to observe a connection.
     pub(crate) fn new(state: &'a Arc<ConnectionState>, counters: &'a Counters) -> Flow<'a> {
-        Flow {
-            state,
-            counters,
-            bytes: Default::default(),
-            has_client_ended: AtomicBool::new(false),
-            broken: OnceLock::new(),
-        }
+        Flow { state, counters, bytes: Default::default(), first_to_end: OnceLock::new(), broken: OnceLock::new() }
     }
 
     pub(super) fn state(&self) -> &Arc<ConnectionState> {
@@ -104,7 +98,7 @@ impl<'a> Flow<'a> {
             tokio::time::sleep(ESTABLISHED_AFTER).await;
             // Needs no waker: only `copying` changes this, and it is polled first.
             poll_fn(
-                |_| if self.waits() && !self.has_client_ended.load(Relaxed) { Poll::Pending } else { Poll::Ready(()) },
+                |_| if self.waits() && self.first_to_end.get().is_none() { Poll::Pending } else { Poll::Ready(()) },
             )
             .await;
             // An instance that hangs never closes its side, and a client may still read after it has closed its own.
@@ -118,7 +112,9 @@ impl<'a> Flow<'a> {
             () = settled => true,
         };
         let is_reset = || matches!(self.failure(), Some((Failure::Reset, _)));
-        match self.waits() {
+        // In some protocols the server speaks first.
+        let is_mute = self.first_to_end.get() == Some(&Side::Instance) && self.bytes(Side::Instance) == 0;
+        match self.waits() || is_mute {
             _ if is_reset() => {}
             true => picked.record_silence(),
             false => picked.record(Outcome::Success),
@@ -138,7 +134,7 @@ impl<'a> Flow<'a> {
 
     /// Notes that a side has sent all its bytes.
     pub(super) fn ended(&self, side: Side) {
-        self.has_client_ended.fetch_or(side == Side::Client, Relaxed);
+        self.first_to_end.get_or_init(|| side);
     }
 
     /// Runs `work` until it is done or the connection must close.

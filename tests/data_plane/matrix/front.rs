@@ -66,6 +66,8 @@ pub(super) struct Options<'a> {
     pub(super) zone: Option<&'static str>,
     pub(super) hashing: bool,
     pub(super) tls: bool,
+    /// Whether a sidecar for HTTP carries gRPC.
+    pub(super) grpc: bool,
     pub(super) cache: Option<&'a Path>,
 }
 
@@ -134,7 +136,8 @@ fn sending<S: Clone + 'static, B, E: Into<BoxError>, F: Future<Output = Result<R
         let response = send(state.clone(), request);
         Box::pin(async move {
             let (head, _) = response.await.map_err(Into::into)?.into_parts();
-            if head.status.is_success() { Ok(head.headers) } else { Err(head.status.to_string().into()) }
+            let is_ok = head.headers.get("grpc-status").is_none_or(|status| status == "0");
+            if head.status.is_success() && is_ok { Ok(head.headers) } else { Err(head.status.to_string().into()) }
         })
     })
 }
@@ -217,8 +220,11 @@ async fn by_connector(
 }
 
 fn sidecar(front: Front, registry: SocketAddr, options: Options<'_>) -> Result<(SendRequest, Owner), BoxError> {
-    let (protocol, hash) =
-        if front.sees_requests() { ("http", "ring-hash:header=key") } else { ("tcp", "ring-hash:source") };
+    let (protocol, hash) = if front.sees_requests() {
+        (if options.grpc { "grpc" } else { "http" }, "ring-hash:header=key")
+    } else {
+        ("tcp", "ring-hash:source")
+    };
     let mut config = json!({
         "control": [format!("http://{registry}")],
         "cache_dir": options.cache,
@@ -243,8 +249,16 @@ fn sidecar(front: Front, registry: SocketAddr, options: Options<'_>) -> Result<(
     let ports: Value = serde_json::from_str(&line)?;
     let address = |value: &Value| value.as_str().unwrap().parse::<SocketAddr>().unwrap();
     let upstream = address(ports["upstreams"].as_object().unwrap().values().next().unwrap());
-    let send = sending(upstream, |upstream, request| async move {
-        exchange(tokio::net::TcpStream::connect(upstream).await?, request).await
+    let send = sending((upstream, options.grpc), |(upstream, is_grpc), mut request| async move {
+        let stream = tokio::net::TcpStream::connect(upstream).await?;
+        if !is_grpc {
+            return exchange(stream, request).await;
+        }
+        request.headers_mut().insert("content-type", "application/grpc".parse()?);
+        let (mut sender, connection) =
+            hyper::client::conn::http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await?;
+        tokio::spawn(connection);
+        Ok(sender.send_request(request).await?)
     });
     Ok((send, Owner::Sidecar { admin: Http::new(address(&ports["admin"])), _process: process, _folder: folder }))
 }

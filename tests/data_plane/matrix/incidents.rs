@@ -4,9 +4,18 @@ use std::time::Duration;
 
 use callboard_tests::port::free_port;
 use serde_json::json;
+use tower::BoxError;
 
 use super::front::{Caller, Front, Options};
-use super::{instance, row, until};
+use super::{Cell, http_node, instance, row, until};
+
+/// Runs a row, and then the sidecar's cell again with gRPC.
+fn row_with_grpc(feature: &str, case: impl AsyncFn(Cell<'_>, Options<'static>) -> Result<(), BoxError> + Sync) {
+    row(feature, async |cell| case(cell, Options::default()).await);
+    let (node, options) = (http_node(), Options { grpc: true, ..Options::default() });
+    let cell = Cell { front: Front::SidecarHttp, node: &node.http };
+    tokio::runtime::Runtime::new().unwrap().block_on(case(cell, options)).unwrap();
+}
 
 /// Waits until twelve calls in a row succeed at an instance.
 async fn until_all_reach(caller: &Caller, name: &str) {
@@ -25,11 +34,11 @@ async fn until_all_reach(caller: &Caller, name: &str) {
 
 #[test]
 fn no_unsent_call_is_lost_beside_a_failover_target() {
-    row("failover", async |cell| {
+    row_with_grpc("failover", async |cell, options| {
         ["a", "b", "c", "d"].into_iter().for_each(|name| cell.register("", name, free_port()));
         cell.start("-new", &["standby"]).await;
         cell.write("", "resolver", json!({"Failover": {"*": {"Service": cell.front.service() + "-new"}}}));
-        let caller = cell.caller(Options::default()).await?;
+        let caller = cell.caller(options).await?;
         // The later rounds meet the trials of the ejected instances.
         for _ in 0..3 {
             assert_eq!(caller.reached("POST", "/").await, "standby");
@@ -41,20 +50,20 @@ fn no_unsent_call_is_lost_beside_a_failover_target() {
 
 #[test]
 fn calls_leave_a_target_whose_instances_all_fail() {
-    row("failover", async |cell| {
+    row_with_grpc("failover", async |cell, options| {
         for name in ["a", "b"] {
             cell.register("", name, instance::broken().await.0);
         }
         cell.start("-new", &["standby"]).await;
         cell.write("", "resolver", json!({"Failover": {"*": {"Service": cell.front.service() + "-new"}}}));
-        until_all_reach(&cell.caller(Options::default()).await?, "standby").await;
+        until_all_reach(&cell.caller(options).await?, "standby").await;
         Ok(())
     });
 }
 
 #[test]
 fn a_canary_without_a_usable_instance_leaves_its_share_unless_it_is_strict() {
-    row("rules", async |cell| {
+    row_with_grpc("rules", async |cell, options| {
         cell.start("", &["stable"]).await;
         let subsets =
             json!({"stable": {"Filter": "stable in Service.Tags"}, "canary": {"Filter": "canary in Service.Tags"}});
@@ -63,21 +72,21 @@ fn a_canary_without_a_usable_instance_leaves_its_share_unless_it_is_strict() {
         cell.write("", "splitter", json!({"Splits": splits}));
         // First without an instance, then with a dead one.
         for _ in 0..2 {
-            let caller = cell.caller(Options::default()).await?;
+            let caller = cell.caller(options).await?;
             for key in 0..12 {
                 assert_eq!(caller.call("POST", &format!("/{key}")).await?["instance"], "stable");
             }
             cell.register("", "canary", free_port());
         }
         cell.register("", "canary", instance::broken().await.0);
-        until_all_reach(&cell.caller(Options::default()).await?, "stable").await;
+        until_all_reach(&cell.caller(options).await?, "stable").await;
 
         let _ = cell
             .node
             .put(&format!("/v1/agent/service/maintenance/{}-canary?enable=true", cell.front.service()), "")
             .ok();
         cell.write("", "resolver", json!({"Subsets": subsets, "Meta": {"callboard-strict-subsets": "true"}}));
-        let (caller, mut key) = (cell.caller(Options::default()).await?, 0..);
+        let (caller, mut key) = (cell.caller(options).await?, 0..);
         until("a call to the strict subset fails", async || {
             caller.call("POST", &format!("/{}", key.next().unwrap())).await.is_err()
         })
@@ -88,19 +97,19 @@ fn a_canary_without_a_usable_instance_leaves_its_share_unless_it_is_strict() {
 
 #[test]
 fn calls_leave_an_instance_that_closes_without_a_byte() {
-    row("ejection", async |cell| {
+    row_with_grpc("ejection", async |cell, options| {
         cell.start("", &["a"]).await;
         cell.register("", "mute", instance::mute().await);
-        until_all_reach(&cell.caller(Options::default()).await?, "a").await;
+        until_all_reach(&cell.caller(options).await?, "a").await;
         Ok(())
     });
 }
 
 #[test]
 fn a_key_that_fails_everywhere_moves_no_other_key() {
-    row("hashing", async |cell| {
+    row_with_grpc("hashing", async |cell, options| {
         cell.start("", &["a", "b", "c"]).await;
-        let caller = cell.caller(Options { hashing: true, ..Options::default() }).await?;
+        let caller = cell.caller(Options { hashing: true, ..options }).await?;
         let mut homes = Vec::new();
         for round in 0..2 {
             for key in 0..40 {

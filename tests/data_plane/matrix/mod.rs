@@ -68,15 +68,21 @@ impl Cell<'_> {
     }
 }
 
+/// Starts a node at which every service may have routes and splits.
+fn http_node() -> Node {
+    let node = Node::dev();
+    node.http
+        .put_json("/v1/config", &json!({"Kind": "proxy-defaults", "Name": "global", "Config": {"protocol": "http"}}));
+    node
+}
+
 /// Runs a case for every front. Its error must be a refusal that the guide lists, and that names the feature.
 fn row(feature: &str, case: impl AsyncFn(Cell<'_>) -> Result<(), BoxError> + Sync) {
     let line =
         GUIDE.lines().find_map(|line| line.strip_prefix(&format!("| {feature} |"))).expect("the guide has the row");
     let documented: Vec<&str> = line.split_terminator('|').map(str::trim).collect();
     assert_eq!(documented.len(), Front::ALL.len());
-    let node = Node::dev();
-    node.http
-        .put_json("/v1/config", &json!({"Kind": "proxy-defaults", "Name": "global", "Config": {"protocol": "http"}}));
+    let node = http_node();
     std::thread::scope(|scope| {
         for (front, documented) in Front::ALL.into_iter().zip(documented) {
             let (case, cell) = (&case, Cell { front, node: &node.http });

@@ -1,6 +1,7 @@
 //! When the sidecar closes TCP connections and tunnels, and that it says so.
 
-use std::io;
+use std::io::{self, Read as _, Write as _};
+use std::net::{TcpListener, TcpStream};
 
 use callboard_tests::node::Node;
 use callboard_tests::wait;
@@ -132,4 +133,17 @@ fn a_replaced_process_ends_at_its_deadline() -> io::Result<()> {
     sidecar.logs(&["closed a connection", "stopping"]);
     wait::until_true("the old process to end", LIMIT, || !sidecar.process.is_alive());
     connected(&sidecar, "pg").map(drop)
+}
+
+#[test]
+fn connections_leave_an_instance_that_closes_where_its_peer_speaks_first() {
+    let node = Node::dev();
+    for greeting in ["hello", ""] {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        register(&node, "db", &format!("db{greeting}"), listener.local_addr().unwrap().port(), &[]);
+        std::thread::spawn(move || listener.incoming().try_for_each(|stream| stream?.write_all(greeting.as_bytes())));
+    }
+    let sidecar = Sidecar::start(&node, "upstreams = ['db=0,protocol=tcp']").ready();
+    let greets = |_| TcpStream::connect(sidecar.port("db")).unwrap().read(&mut [0; 5]).unwrap() > 0;
+    wait::until_true("twenty greetings in a row", LIMIT, || (0..20).all(greets));
 }
