@@ -81,7 +81,7 @@ def certificate(name, options, trusted=True):
 def reissued(name, options):
     """Returns a certificate that `openssl x509` makes from a request: of version 1, unless it has extensions."""
     request = f"openssl req -new -nodes {CURVE}P-256 -subj /CN=localhost/O={name} {NAME} -keyout {name}.key"
-    subprocess.run(f"{request} | openssl x509 -req -out {name}.pem {options}", shell=True, check=True, capture_output=True)
+    subprocess.run(f"{request} -out {name}.csr && openssl x509 -req -in {name}.csr -out {name}.pem {options}", shell=True, check=True, capture_output=True)
     return name
 
 
