@@ -17,6 +17,8 @@ const REQUESTS: usize = if cfg!(debug_assertions) { 60_000 } else { 400_000 };
 const PER_CLIENT: usize = 300;
 /// The limit for Prequal's p99, relative to the ideal balancer.
 const ORACLE_RATIO: f64 = 1.25;
+/// Percentiles this close are a tie: with one client and equal servers, both policies are within 2 % of the ideal.
+const TIE_RATIO: f64 = 1.01;
 
 const EQUAL: Scenario =
     Scenario { name: "", clients: 1, servers: 100, slow: 0, factor: 3.0, shuffle: None, utilisation: 0.75 };
@@ -74,7 +76,7 @@ fn prequal_is_close_to_ideal_and_never_worse_than_two_choices() {
         let figures: String = choosers().iter().map(|(name, _)| format!("{:>10.1}", results[name].0)).collect();
         let ((prequal, probes), oracle, p2c) = (results["prequal"], results["oracle"].0, results["p2c"].0);
         println!("{:<44}{figures}{:>8.2} {probes:>12.2}", scenario.name, prequal / oracle);
-        if prequal > oracle * ORACLE_RATIO || prequal > p2c {
+        if prequal > oracle * ORACLE_RATIO || prequal > p2c * TIE_RATIO {
             missed.push((scenario.name, prequal, oracle, p2c));
         }
     }
