@@ -65,6 +65,7 @@ pub(crate) struct CallLabel {
 
 /// Holds the live statistics of one endpoint.
 #[derive(Debug)]
+#[repr(C)] // Earlier releases promise it.
 pub struct EndpointStats {
     cell: Cell,
     key: EndpointKey,
