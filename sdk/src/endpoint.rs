@@ -84,6 +84,8 @@ pub struct Endpoint {
     tags: Vec<String>,
     meta: BTreeMap<String, String>,
     pub(crate) proxied: Option<Box<Proxied>>,
+    /// The service in its certificate, if it is registered as accepting the mutual TLS of the mesh.
+    pub(crate) mesh_service: Option<Box<str>>,
     /// Whether the registry says that several callers fail at it.
     pub(crate) is_suspect: bool,
 }
@@ -125,6 +127,7 @@ impl Endpoint {
             tags: Vec::new(),
             meta: BTreeMap::new(),
             proxied: None,
+            mesh_service: None,
             is_suspect: false,
         }
     }
@@ -147,7 +150,8 @@ impl Endpoint {
     pub(crate) fn at_port(&self, name: &str) -> Option<Self> {
         let port = self.named_port(name).filter(|_| self.host_len < self.authority.len())?;
         let Self { authority, socket, .. } = Self::new("", &self.authority[..self.host_len], port);
-        Some(Self { authority, port, socket, ..self.clone() })
+        let mesh_service = self.mesh_service.clone().filter(|_| port == self.port);
+        Some(Self { authority, port, socket, mesh_service, ..self.clone() })
     }
 
     /// Names the node that carries the instance; part of its identity.

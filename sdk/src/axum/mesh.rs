@@ -14,43 +14,76 @@ use axum::serve::{IncomingStream, Listener};
 use bytes::Bytes;
 use http::{Method, StatusCode};
 use http_body::{Frame, SizeHint};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::TcpStream;
 use tokio::task::JoinSet;
+use tokio_util::either::Either;
 
 use super::accept::PlainListener;
 use crate::call::is_grpc;
-use crate::error::{Error, chain};
-use crate::mesh::{Admission, Caller, Mesh, MeshStream, Refusal};
+use crate::error::{Cause, chain};
+use crate::mesh::{Admission, Caller, Mesh, MeshStream, Plaintext, Refusal};
 
-/// Yields authenticated connections. A slow handshake delays no other.
+/// Yields authenticated connections, and plain ones where they are allowed. A slow handshake delays no other.
 pub(crate) struct MeshListener {
     plain: PlainListener,
     mesh: Mesh,
-    handshakes: JoinSet<Result<MeshStream, Error>>,
+    plaintext: Plaintext,
+    handshakes: JoinSet<Result<Accepted, Cause>>,
 }
 
-impl MeshListener {
-    pub(super) fn new(plain: PlainListener, mesh: Mesh) -> Self {
-        Self { plain, mesh, handshakes: JoinSet::new() }
+/// A connection of a [`MeshListener`].
+pub(crate) struct Accepted {
+    pub(crate) stream: Either<MeshStream, TcpStream>,
+    pub(crate) peer: Peer,
+}
+
+/// The other side of a connection.
+#[derive(Clone)]
+pub(crate) enum Peer {
+    Authenticated(Caller),
+    Anonymous(SocketAddr, Plaintext),
+}
+
+impl Peer {
+    fn address(&self) -> SocketAddr {
+        match self {
+            Self::Authenticated(caller) => caller.address(),
+            Self::Anonymous(address, _) => *address,
+        }
     }
 }
 
+impl MeshListener {
+    pub(super) fn new(plain: PlainListener, mesh: Mesh, plaintext: Plaintext) -> Self {
+        Self { plain, mesh, plaintext, handshakes: JoinSet::new() }
+    }
+}
+
+async fn open(stream: TcpStream, address: SocketAddr, mesh: Mesh, plaintext: Plaintext) -> Result<Accepted, Cause> {
+    if plaintext.accepts(&stream, true).await? {
+        return Ok(Accepted { peer: Peer::Anonymous(address, plaintext), stream: Either::Right(stream) });
+    }
+    let stream = mesh.authenticate(stream).await?;
+    Ok(Accepted { peer: Peer::Authenticated(stream.peer().clone()), stream: Either::Left(stream) })
+}
+
 impl Listener for MeshListener {
-    type Io = MeshStream;
+    type Io = Accepted;
     type Addr = SocketAddr;
 
-    async fn accept(&mut self) -> (MeshStream, SocketAddr) {
+    async fn accept(&mut self) -> (Accepted, SocketAddr) {
         loop {
             tokio::select! {
-                (stream, _) = self.plain.accept() => {
-                    let mesh = self.mesh.clone();
-                    self.handshakes.spawn(async move { mesh.authenticate(stream).await });
+                (stream, address) = self.plain.accept() => {
+                    self.handshakes.spawn(open(stream, address, self.mesh.clone(), self.plaintext.clone()));
                 }
                 Some(Ok(handshake)) = self.handshakes.join_next() => match handshake {
-                    Ok(stream) => {
-                        let address = stream.peer().address();
-                        return (stream, address);
+                    Ok(accepted) => {
+                        let address = accepted.peer.address();
+                        return (accepted, address);
                     }
-                    Err(error) => tracing::warn!(error = chain(&error), "refused a caller"),
+                    Err(error) => tracing::warn!(error = chain(&*error), "refused a caller"),
                 },
             }
         }
@@ -61,20 +94,46 @@ impl Listener for MeshListener {
     }
 }
 
-impl Connected<IncomingStream<'_, MeshListener>> for Caller {
+impl AsyncRead for Accepted {
+    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_read(cx, buf)
+    }
+}
+
+impl AsyncWrite for Accepted {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write(cx, bytes)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(cx)
+    }
+}
+
+impl Connected<IncomingStream<'_, MeshListener>> for Peer {
     fn connect_info(stream: IncomingStream<'_, MeshListener>) -> Self {
-        stream.io().peer().clone()
+        stream.io().peer.clone()
     }
 }
 
 /// Serves a request while the intentions allow it. It has to run before the router, because it normalizes the path.
-pub(crate) async fn enforce(ConnectInfo(caller): ConnectInfo<Caller>, mut request: Request, next: Next) -> Response {
+pub(crate) async fn enforce(ConnectInfo(peer): ConnectInfo<Peer>, mut request: Request, next: Next) -> Response {
     let (is_grpc, is_connect) = (is_grpc(request.headers()), request.method() == Method::CONNECT);
+    request.extensions_mut().insert(ConnectInfo(peer.address()));
+    let caller = match peer {
+        Peer::Authenticated(caller) => caller,
+        Peer::Anonymous(_, plaintext) if plaintext.admit(&mut request) => return next.run(request).await,
+        Peer::Anonymous(..) => return deny(Plaintext::REFUSAL.to_owned(), is_grpc),
+    };
     let mut admission = match caller.admit(&mut request) {
         Ok(admission) => admission,
         Err(refusal) => return refuse(refusal, is_grpc),
     };
-    request.extensions_mut().insert(ConnectInfo(caller.address()));
+    request.extensions_mut().insert(ConnectInfo(caller.clone()));
     request.extensions_mut().insert(caller);
     let response = tokio::select! {
         response = next.run(request) => response,
@@ -88,13 +147,19 @@ pub(crate) async fn enforce(ConnectInfo(caller): ConnectInfo<Caller>, mut reques
 }
 
 fn refuse(refusal: Refusal, is_grpc: bool) -> Response {
-    let (text, denied) = (refusal.to_string(), ("x-callboard-error", "denied"));
     match refusal {
-        Refusal::Malformed => (StatusCode::BAD_REQUEST, text).into_response(),
+        Refusal::Malformed => (StatusCode::BAD_REQUEST, refusal.to_string()).into_response(),
+        _ => deny(refusal.to_string(), is_grpc),
+    }
+}
+
+fn deny(text: String, is_grpc: bool) -> Response {
+    let denied = ("x-callboard-error", "denied");
+    match is_grpc {
         // The status is PERMISSION_DENIED.
-        _ if is_grpc => [("content-type", "application/grpc"), ("grpc-status", "7"), ("grpc-message", &text), denied]
+        true => [("content-type", "application/grpc"), ("grpc-status", "7"), ("grpc-message", &text), denied]
             .into_response(),
-        _ => (StatusCode::FORBIDDEN, [denied], text).into_response(),
+        false => (StatusCode::FORBIDDEN, [denied], text).into_response(),
     }
 }
 

@@ -9,6 +9,7 @@ mod accept;
 pub(crate) mod mesh;
 mod probes;
 mod serve;
+mod unsent;
 
 #[cfg(feature = "tonic")]
 pub(crate) use serve::Acceptor;

@@ -3,6 +3,7 @@
 use std::future::Future;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use axum::Router;
 use tokio::net::TcpListener;
@@ -11,8 +12,9 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::accept::{PlainListener, plain};
 #[cfg(feature = "tls")]
-use super::mesh::{MeshListener, enforce};
+use super::mesh::{MeshListener, Peer, enforce};
 use super::probes::Probes;
+use super::unsent::Unsent;
 use crate::call::InboundLayer;
 use crate::client::Client;
 use crate::error::{Cause, Error};
@@ -20,6 +22,9 @@ use crate::load::{LoadReporter, ReportLoadLayer, Responder};
 use crate::rate_limit::RateLimitLayer;
 use crate::registration::{Drain, Drained, InFlight, Registered, Service};
 use crate::tower::FlightLayer;
+
+/// How long a drain waits for connections without a request.
+const LINGER: Duration = Duration::from_secs(1);
 
 /// Describes a server. Nothing runs before it is registered and started. Besides the router it responds to the load
 /// probes of callers, on a free UDP port of the same address, and reports its load with each response: see
@@ -58,8 +63,7 @@ pub fn serve(listener: TcpListener, router: Router) -> Serve {
             Acceptor::Mesh(listener) => {
                 use axum::ServiceExt as _;
                 let service = tower_layer::Layer::layer(&axum::middleware::from_fn(enforce), router.with_state(()));
-                let server =
-                    axum::serve(listener, service.into_make_service_with_connect_info::<crate::mesh::Caller>());
+                let server = axum::serve(listener, service.into_make_service_with_connect_info::<Peer>());
                 Ok(server.with_graceful_shutdown(stop.cancelled_owned()).await?)
             }
         }
@@ -85,6 +89,9 @@ pub struct Serve {
     probes: Option<(String, String)>,
     drain: Drain,
     spawn: Spawn,
+    protocol: Option<&'static str>,
+    #[cfg(feature = "tls")]
+    exposed: Vec<String>,
     #[cfg(feature = "tls")]
     is_mesh: bool,
 }
@@ -109,16 +116,35 @@ impl Serve {
             probes: None,
             drain: Drain::default(),
             spawn,
+            protocol: None,
+            #[cfg(feature = "tls")]
+            exposed: Vec::new(),
             #[cfg(feature = "tls")]
             is_mesh: false,
         }
     }
 
+    /// Tells callers the protocol, by the metadata of the instance.
+    #[cfg(feature = "tonic")]
+    pub(crate) fn declaring(self, protocol: &'static str) -> Self {
+        Self { protocol: Some(protocol), ..self }
+    }
+
     /// Serves only other services of the [mesh](crate::mesh), with mutual TLS and as far as intentions allow them. Handlers
-    /// find the [`Caller`](crate::mesh::Caller) in the extensions of a request. The probes need a certificate too.
+    /// find the [`Caller`](crate::mesh::Caller) in the extensions of a request.
+    ///
+    /// Requests without a certificate have no `Caller`. They are served for [exposed](Self::expose) paths, and while
+    /// the `service-defaults` of the service have `MutualTLSMode = "permissive"`.
     #[cfg(feature = "tls")]
     pub fn mesh(mut self) -> Self {
         self.is_mesh = true;
+        self
+    }
+
+    /// With [`Self::mesh`]: also serves GET and HEAD of exactly this path in plaintext, for probes and metrics.
+    #[cfg(feature = "tls")]
+    pub fn expose(mut self, path: impl Into<String>) -> Self {
+        self.exposed.push(path.into());
         self
     }
 
@@ -201,11 +227,15 @@ impl Registering {
                 let mesh = client.mesh(service.name()).await?;
                 mesh.intentions().await?;
                 service = service.connect_native();
-                Acceptor::Mesh(MeshListener::new(listener, mesh))
+                let plaintext = crate::mesh::Plaintext::new(client.declarations(), service.name(), &self.serve.exposed);
+                Acceptor::Mesh(MeshListener::new(listener, mesh, plaintext.await))
             }
             listener => Acceptor::Plain(listener),
         };
-        let in_flight = InFlight::default();
+        if let Some(protocol) = self.serve.protocol {
+            service = service.default_meta("protocol", protocol);
+        }
+        let (in_flight, unsent) = (InFlight::default(), Unsent::default());
         let probes = Probes { flight: FlightLayer::new(in_flight.clone()), standing: Arc::default() };
         let reporter = LoadReporter::new();
         let mut responder = None;
@@ -218,6 +248,7 @@ impl Registering {
             }
         }
         let mut router = router
+            .layer(axum::middleware::map_response_with_state(unsent.clone(), Unsent::count))
             .layer(probes.flight.clone())
             .layer(InboundLayer::new())
             .layer(ReportLoadLayer::new(reporter))
@@ -229,7 +260,7 @@ impl Registering {
         let task = spawn(acceptor, router, stop.clone());
         let stop = stop.drop_guard();
         Ok((
-            Server { address, in_flight: in_flight.clone(), probes, drain, stop, task, _responder: responder },
+            Server { address, in_flight: in_flight.clone(), unsent, probes, drain, stop, task, _responder: responder },
             client,
             service.bound(address).in_flight(in_flight),
         ))
@@ -240,6 +271,7 @@ impl Registering {
 struct Server {
     address: SocketAddr,
     in_flight: InFlight,
+    unsent: Unsent,
     probes: Probes,
     drain: Drain,
     stop: DropGuard,
@@ -254,11 +286,24 @@ impl Server {
         Serving { server: self, registered }
     }
 
-    /// Stops accepting, and returns when the last connection and the last counted request have ended.
+    /// Stops accepting, and returns when the last response has been sent. A silent connection does not delay that.
     async fn finish(self) {
         drop(self.stop);
-        if let Ok(Err(error)) = self.task.await {
-            tracing::warn!(error = &*error as &dyn std::error::Error, "server ended with an error");
+        let is_idle = || self.in_flight.count() == 0 && self.unsent.is_empty();
+        let stays_idle = async {
+            loop {
+                let was_idle = is_idle();
+                tokio::time::sleep(LINGER).await;
+                if was_idle && is_idle() {
+                    return;
+                }
+            }
+        };
+        tokio::select! {
+            ended = self.task => if let Ok(Err(error)) = ended {
+                tracing::warn!(error = &*error as &dyn std::error::Error, "server ended with an error");
+            },
+            () = stays_idle => {}
         }
         self.in_flight.idle().await;
     }

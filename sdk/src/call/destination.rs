@@ -3,6 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
+use super::caller_identity::CallerIdentity;
 use super::resolved_rules::{ResolvedRules, TargetView};
 use super::rules_watch::ServiceRules;
 use super::stats::CallStats;
@@ -19,6 +20,8 @@ pub(crate) trait CallSource: Send + Sync {
     fn rules(&self, balancer: &Balancer) -> Option<Arc<ServiceRules>>;
     /// Returns the balancer with the same settings over the endpoints of the service in the mesh.
     fn in_mesh(&self, balancer: &Balancer) -> Result<Balancer, Error>;
+    /// Returns the identity for endpoints that declare mutual TLS; none if calls do not follow that.
+    fn identity(&self, balancer: &Balancer) -> Option<Arc<CallerIdentity>>;
     fn stats(&self, balancer: &Balancer) -> Arc<CallStats>;
 }
 
@@ -29,6 +32,7 @@ pub(crate) struct Destination {
     pub(crate) budget: Arc<RetryBudget>,
     pub(super) rules: Option<Arc<ServiceRules>>,
     pub(super) stats: Arc<CallStats>,
+    pub(super) identity: Option<Arc<CallerIdentity>>,
 }
 
 impl Destination {
@@ -36,13 +40,15 @@ impl Destination {
         let source = balancer.owner::<Box<dyn CallSource>>();
         let rules = source.and_then(|source| source.rules(&balancer));
         let stats = source.map(|source| source.stats(&balancer)).unwrap_or_default();
-        Self { balancer, budget, rules, stats }
+        Self { balancer, budget, rules, stats, identity: None }
     }
 
     /// Builds the destination of calls with a dialer. With the mesh's TLS, they go to the endpoints that accept it.
     pub(super) fn dialed_by(dialer: &Dialer, balancer: Balancer, budget: Arc<RetryBudget>) -> Self {
-        let Some(source) = balancer.owner::<Box<dyn CallSource>>().filter(|_| dialer.is_mesh()) else {
-            return Self::new(balancer, budget);
+        let source = balancer.owner::<Box<dyn CallSource>>();
+        let Some(source) = source.filter(|_| dialer.is_mesh()) else {
+            let identity = source.filter(|_| matches!(dialer, Dialer::Tcp)).and_then(|it| it.identity(&balancer));
+            return Self { identity, ..Self::new(balancer, budget) };
         };
         let in_mesh = source.in_mesh(&balancer).unwrap_or_else(|error| {
             let service = Arc::clone(balancer.snapshot().service());

@@ -10,9 +10,11 @@ pub mod guide {}
 
 mod attempt;
 mod attempt_log;
+mod caller_identity;
 mod capacity_refusals;
 mod classify;
 mod deadline;
+mod declarations;
 mod destination;
 mod fault;
 mod hedge;
@@ -46,8 +48,11 @@ mod trace_context;
 mod transport;
 mod upstream;
 
+pub(crate) use caller_identity::CallerIdentity;
 pub use classify::{ResponseClassifier, is_grpc};
 pub use deadline::{Deadline, PropagatedContext, TIMEOUT};
+#[doc(hidden)]
+pub use declarations::Declarations;
 pub(crate) use destination::CallSource;
 pub use hedge::HedgeSettings;
 #[doc(hidden)]

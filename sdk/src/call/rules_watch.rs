@@ -17,6 +17,7 @@ use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
+use super::declarations::Declarations;
 use super::own_datacenter;
 use super::resolved_rules::ResolvedRules;
 use crate::balance::BalancerSettings;
@@ -113,6 +114,7 @@ pub(crate) struct RulesWatch {
     datacenter_needed: Notify,
     patience: Duration,
     known: Mutex<Known>,
+    published: watch::Sender<(Arc<Entries>, u64)>,
     changed: Notify,
     /// Restarts the query of each kind.
     again: [Notify; KINDS.len()],
@@ -152,9 +154,14 @@ impl RulesWatch {
             datacenter_needed: Notify::new(),
             patience,
             known: Mutex::default(),
+            published: watch::Sender::default(),
             changed: Notify::new(),
             again: Default::default(),
         })
+    }
+
+    pub(crate) fn declarations(&self) -> Declarations {
+        Declarations { entries: self.published.subscribe(), patience: self.patience }
     }
 
     /// Adds a service. `settings` are the application's balancer settings for it.
@@ -292,9 +299,10 @@ impl RulesWatch {
                 {
                     save(writer, saved.insert(known.entries.clone()));
                 }
-                let entries: Entries = known.entries.iter().flatten().cloned().collect();
+                let entries = Arc::new(known.entries.iter().flatten().cloned().collect::<Entries>());
                 (entries, known.services.iter().filter_map(Weak::upgrade).collect::<Vec<_>>())
             };
+            self.published.send_modify(|published| *published = (Arc::clone(&entries), published.1 + 1));
             self.settle_datacenter().await;
             for rules in services {
                 self.compile(&entries, &rules).await;

@@ -15,6 +15,7 @@ use parking_lot::RwLock;
 
 use super::attempt::AttemptObserver;
 use super::attempt_log::AttemptLog;
+use super::caller_identity::CallerIdentity;
 use super::destination::Destination;
 use super::fault::Fault;
 use super::limiter::Limiter;
@@ -34,7 +35,7 @@ use crate::catalog::Member;
 use crate::endpoint::EndpointKey;
 use crate::error::{CallError, Error, Reason};
 use crate::net::{
-    Bounds, ConnectError, Pool, PoolSettings, PooledConnection, Protocol, ReplayBody, RequestBody, Upload,
+    Bounds, ConnectError, Peer, Pool, PoolSettings, PooledConnection, Protocol, ReplayBody, RequestBody, Upload,
 };
 use crate::retry::RetryBudget;
 
@@ -279,7 +280,7 @@ impl<B: RequestBody> HttpService<B> {
 /// Closes the connections of removed endpoints. Calls in flight on them finish.
 fn close_removed<B: RequestBody>(upstream: &PooledUpstream<B>, balancer: &Balancer) {
     if let Some(listed) = upstream.changed_endpoints(balancer) {
-        upstream.pool.retain(|key| listed.contains(key));
+        upstream.pool.retain(|key| listed.contains(key) || listed.contains(&key.twin()));
     }
 }
 
@@ -316,10 +317,9 @@ impl<B: RequestBody> Transport<B> for Shared<B> {
         let (key, endpoint) = (member.stats().key(), member.endpoint());
         let other = other_service.map(|service| self.other_upstream(service));
         let pool = &other.as_deref().unwrap_or(&self.upstream).pool;
-        match fresh {
-            false => pool.lease(key, endpoint.authority(), endpoint.socket(), bounds).await,
-            true => pool.lease_fresh(key, endpoint.authority(), endpoint.socket(), bounds).await,
-        }
+        let mesh = CallerIdentity::dialer_for(self.destination.identity.as_deref(), endpoint).await;
+        let peer = Peer { authority: endpoint.authority(), socket: endpoint.socket(), bounds, mesh };
+        pool.lease_to(if peer.mesh.is_some() { key.twin() } else { key }, &peer, fresh).await
     }
 
     async fn send(

@@ -15,6 +15,7 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::attempt_log::AttemptLog;
+use super::caller_identity::CallerIdentity;
 use super::deadline::Deadline;
 use super::destination::Destination;
 use super::plan::{CallPlan, CallTarget, Subject};
@@ -126,6 +127,8 @@ impl Connector {
             let other = target.other_service.map(|service| settings.pool.dialer.for_service(service));
             let timeout = target.connect_timeout;
             async move {
+                let mesh = CallerIdentity::dialer_for(destination.identity.as_deref(), member.endpoint()).await;
+                let other = mesh.map(|(dialer, service)| dialer.for_service(service)).or(other);
                 let dialer = other.as_ref().unwrap_or(&settings.pool.dialer);
                 let stream = open(dialer, member.endpoint().authority(), member.endpoint().socket(), timeout).await;
                 let stream = stream.map_err(|error| (Outcome::ConnectFailed, error.into()))?;

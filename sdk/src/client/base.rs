@@ -8,6 +8,7 @@ use std::sync::Arc;
 use http::HeaderValue;
 
 use super::traffic::Traffic;
+use crate::call::CallerIdentity;
 use crate::config::ClientBuilder;
 use crate::endpoint::Clock;
 use crate::error::Error;
@@ -29,6 +30,7 @@ pub(super) struct Base {
     pub(super) config: ClientBuilder,
     pub(super) transport: TransportSettings,
     pub(super) traffic: Arc<Traffic>,
+    pub(super) identity: Arc<CallerIdentity>,
     pub(super) probe_budget: Arc<ProbeBudget>,
     /// The retry budget of connections without their own settings.
     pub(super) retry_budget: Arc<RetryBudget>,
@@ -58,13 +60,15 @@ impl Base {
             #[cfg(feature = "dns")]
             name_server: config.name_server,
         };
-        let api = Arc::new(Api::new(Transport::new(transport.clone())?, &api_settings(&config)));
+        let requests = Transport::new(transport.clone())?.with_token_file(config.token_file.clone());
+        let api = Arc::new(Api::new(requests, &api_settings(&config)));
         let settings = RegistrySettings {
             wait: config.wait,
             stale_reads: config.stale_reads,
             backoff: config.backoff,
             follow_max: config.watches_max,
         };
+        let traffic = Arc::new(Traffic::new(config.caller.clone()));
         Ok(Self {
             #[cfg(feature = "dns")]
             dns: config.dns.clone().map(|(domain, server)| DnsSource {
@@ -73,7 +77,8 @@ impl Base {
             }),
             registry: RegistryHandle::new(api, settings),
             transport,
-            traffic: Arc::new(Traffic::new(config.caller.clone())),
+            identity: Arc::new(CallerIdentity { name: Arc::clone(&traffic.caller), ..CallerIdentity::default() }),
+            traffic,
             config,
             probe_budget: Arc::new(ProbeBudget::new(PROBES_MAX, Clock::process())),
             retry_budget: Arc::default(),

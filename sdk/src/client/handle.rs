@@ -13,7 +13,8 @@ use super::base::{Base, api_settings};
 use super::watched_services::{Key, WatchedServices, join_group};
 use crate::balance::{Balancer, BalancerSettings};
 use crate::call::{
-    CallSource, CallStats, CallTotals, HttpService, HttpSettings, RulesWatch, ServiceCallStats, ServiceRules,
+    CallSource, CallStats, CallTotals, CallerIdentity, Declarations, HttpService, HttpSettings, RulesWatch,
+    ServiceCallStats, ServiceRules,
 };
 use crate::config::ClientBuilder;
 use crate::error::Error;
@@ -50,6 +51,9 @@ struct Started {
     rules: OnceLock<(Arc<RulesWatch>, DropGuard)>,
     // Ends the task that sends traffic summaries, which starts with the first watch.
     traffic: OnceLock<DropGuard>,
+    // Ends the task that obtains the certificate for calls into the mesh.
+    #[cfg(feature = "tls")]
+    certificate: OnceLock<DropGuard>,
     // The rules that calls follow, by watch and settings.
     followed: Mutex<HashMap<(Key, String), Arc<ServiceRules>>>,
 }
@@ -59,6 +63,8 @@ struct Calls {
     client: Client,
     /// Runs the watch of the rules, because an adapter may be built outside of a runtime.
     runtime: Option<Handle>,
+    /// Whether calls use mutual TLS where an instance declares it.
+    follows_mesh: bool,
     /// Keeps alive what the balancer kept before.
     _original: Balancer,
 }
@@ -80,6 +86,22 @@ impl CallSource for Calls {
     fn in_mesh(&self, balancer: &Balancer) -> Result<Balancer, Error> {
         let _runtime = self.runtime.as_ref().map(Handle::enter);
         self.client.balancer_in(balancer.snapshot().service(), balancer.settings().clone(), Listing::Mesh)
+    }
+
+    fn identity(&self, balancer: &Balancer) -> Option<Arc<CallerIdentity>> {
+        let Client { base, started, .. } = &self.client;
+        // Over the endpoints of the mesh, an application opens TLS itself.
+        if !cfg!(feature = "tls") || !self.follows_mesh || started.watched.listing_of(balancer) == Listing::Mesh {
+            return None;
+        }
+        #[cfg(feature = "tls")]
+        started.certificate.get_or_init(|| {
+            let _runtime = self.runtime.as_ref().map(Handle::enter);
+            let end = base.registry.shutdown().child_token();
+            base.registry.tasks().spawn_until(&end, super::own_certificate::obtain(Arc::clone(base)));
+            end.drop_guard()
+        });
+        Some(Arc::clone(&base.identity))
     }
 
     fn stats(&self, balancer: &Balancer) -> Arc<CallStats> {
@@ -174,7 +196,7 @@ impl Client {
         }
         let mut settings = self.base.transport.clone();
         settings.connect_timeout = settings.connect_timeout.min(HEARTBEAT_CONNECT_MAX);
-        let transport = Transport::new(settings).ok()?;
+        let transport = Transport::new(settings).ok()?.with_token_file(config.token_file.clone());
         match HeartbeatThread::start() {
             Ok(thread) => Some((thread, Arc::new(Api::new(transport, &api_settings(config))))),
             Err(error) => {
@@ -266,9 +288,29 @@ impl Client {
 
     /// Makes calls over a balancer follow this client's rules and count in its metrics.
     pub(crate) fn adopt(&self, balancer: Balancer) -> Balancer {
+        self.own_calls(balancer, true)
+    }
+
+    /// Returns a balancer as [`Self::balancer`], whose calls stay in plaintext when an instance declares mutual TLS.
+    ///
+    /// # Errors
+    /// As [`Self::watch`].
+    pub fn plaintext_balancer(&self, service: &str, settings: impl Into<BalancerSettings>) -> Result<Balancer, Error> {
+        Ok(self.own_calls(self.balancer(service, settings)?, false))
+    }
+
+    fn own_calls(&self, balancer: Balancer, follows_mesh: bool) -> Balancer {
+        let (client, runtime) = (self.clone(), Handle::try_current().ok());
         let source: Box<dyn CallSource> =
-            Box::new(Calls { client: self.clone(), runtime: Handle::try_current().ok(), _original: balancer.clone() });
+            Box::new(Calls { client, runtime, follows_mesh, _original: balancer.clone() });
         balancer.keeping(Arc::new(source))
+    }
+
+    /// Follows what services declare in `service-defaults`, for as long as the client lives.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn declarations(&self) -> Declarations {
+        self.rules().declarations()
     }
 
     /// Returns the watch of the registry's rules, whose task starts with the first HTTP client.

@@ -12,6 +12,8 @@ mod kv;
 mod locks;
 #[cfg(feature = "tls")]
 mod mesh;
+#[cfg(feature = "tls")]
+mod own_certificate;
 mod rate_limit;
 mod requests;
 mod service;

@@ -33,7 +33,7 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 #[derive(Default)]
 pub(super) struct Traffic {
     /// The service that makes the calls.
-    pub(super) caller: OnceLock<String>,
+    pub(super) caller: Arc<OnceLock<String>>,
     sources: Mutex<Vec<Source>>,
 }
 
@@ -56,7 +56,7 @@ struct Seen {
 
 impl Traffic {
     pub(super) fn new(caller: Option<String>) -> Self {
-        Self { caller: caller.map(OnceLock::from).unwrap_or_default(), sources: Mutex::default() }
+        Self { caller: Arc::new(caller.map(OnceLock::from).unwrap_or_default()), sources: Mutex::default() }
     }
 
     /// Includes counters in the summaries for as long as they exist.

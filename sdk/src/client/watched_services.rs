@@ -217,7 +217,8 @@ fn service_loop(base: &Base, service: &ServiceName, handle: &WatchHandle, store:
         // Endpoints are dialed without TLS, regardless of what the registry's servers use.
         (None, _) => Some(Dialer::Tcp),
     };
-    ServiceLoop::new(service.clone(), registry, Arc::clone(&handle.shared), store, config.mass_removal, endpoint_dialer)
+    let (shared, mesh_seen) = (Arc::clone(&handle.shared), Arc::clone(&base.identity.needed));
+    ServiceLoop::new(service.clone(), registry, shared, store, config.mass_removal, endpoint_dialer, mesh_seen)
 }
 
 /// Joins the group of the service's clients for as long as the service is watched.

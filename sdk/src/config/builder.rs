@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 #[cfg(feature = "dns")]
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use callboard_proto::{NodeName, ServiceName};
 
 use crate::endpoint::{Clock, Ejection, Endpoint};
 use crate::error::Error;
-use crate::net::{Address, Dialer, TlsOptions};
+use crate::net::{Address, Dialer, TlsOptions, TokenFile};
 use crate::retry::Backoff;
 use crate::watch::MassRemovalSettings;
 
@@ -23,6 +24,8 @@ pub const SERVER_DEFAULT: &str = "http://127.0.0.1:8500";
 pub struct ClientBuilder {
     pub(crate) servers: Vec<String>,
     pub(crate) token: Option<String>,
+    /// Takes precedence over `token` once it has a token.
+    pub(crate) token_file: Option<Arc<TokenFile>>,
     pub(crate) authorization: Option<String>,
     pub(crate) datacenter: Option<String>,
     pub(crate) node: Option<(String, String)>,
@@ -77,6 +80,7 @@ impl Default for ClientBuilder {
         Self {
             servers: Vec::new(),
             token: None,
+            token_file: None,
             authorization: None,
             datacenter: None,
             node: None,
@@ -135,7 +139,7 @@ impl ClientBuilder {
 
     /// Sets the ACL token of each request.
     pub fn token(mut self, token: impl Into<String>) -> Self {
-        self.token = Some(token.into());
+        (self.token, self.token_file) = (Some(token.into()), None);
         self
     }
 

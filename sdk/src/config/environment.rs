@@ -4,6 +4,7 @@
 //! never applies to one of them alone.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -12,6 +13,7 @@ use tracing::warn;
 
 use super::builder::{ClientBuilder, SERVER_DEFAULT};
 use crate::error::Error;
+use crate::net::TokenFile;
 
 /// Reads one variable.
 type Read<'a> = &'a dyn Fn(&str) -> Option<String>;
@@ -22,7 +24,7 @@ impl ClientBuilder {
     /// | Variable | Setting |
     /// | --- | --- |
     /// | `…_HTTP_ADDR` | the servers, separated by commas |
-    /// | `…_HTTP_TOKEN_FILE`, `…_HTTP_TOKEN` | the ACL token; the file takes precedence |
+    /// | `…_HTTP_TOKEN_FILE`, `…_HTTP_TOKEN` | the ACL token; the file takes precedence, and is [followed](Self::token_file) |
     /// | `…_HTTP_AUTH` | `USER:PASSWORD` for a proxy in front of the servers |
     /// | `…_HTTP_SSL` | `true`: every server is reached by TLS, also one that is given as `http://` |
     /// | `…_HTTP_SSL_VERIFY` | `false`: the servers' certificates are not verified |
@@ -106,17 +108,19 @@ impl ClientBuilder {
             return self;
         }
         match token(read) {
-            Ok(token) => self.token = token,
+            Ok((token, file)) => (self.token, self.token_file) = (token, self.token_file.take().or(file.map(Arc::new))),
             Err(reason) => return self.refuse(reason),
         }
         self
     }
 
-    /// Reads the ACL token of each request from a file, once. An empty file sets none.
+    /// Reads the ACL token of each request from a file. When the file is replaced, the next request uses the new token.
+    /// An empty file sets none.
     pub fn token_file(mut self, path: impl AsRef<Path>) -> Self {
-        match read_token(path.as_ref()) {
-            Ok(token) => {
-                self.token = token.or(self.token);
+        match TokenFile::open(path.as_ref()) {
+            Ok(file) => {
+                self.token = file.token().or(self.token);
+                self.token_file = Some(Arc::new(file));
                 self
             }
             Err(reason) => self.refuse(reason),
@@ -148,25 +152,29 @@ pub fn variable_in_use(setting: &str) -> Option<String> {
 /// # Errors
 /// [`Error::Config`] names the file that cannot be read.
 pub fn token_from_env() -> Result<Option<String>, Error> {
+    token_source_from_env().map(|(token, _)| token)
+}
+
+/// Returns the token of [`token_from_env`], and the file that may replace it later.
+///
+/// # Errors
+/// As [`token_from_env`].
+pub fn token_source_from_env() -> Result<(Option<String>, Option<TokenFile>), Error> {
     token(&variable).map_err(|reason| Error::Config { setting: "environment", reason })
 }
 
 /// A token file takes precedence over a token with the same prefix, and Callboard's variables over Consul's.
-fn token(read: Read<'_>) -> Result<Option<String>, String> {
+fn token(read: Read<'_>) -> Result<(Option<String>, Option<TokenFile>), String> {
+    let mut empty_file = None;
     for prefix in ["CALLBOARD", "CONSUL"] {
         let filled = |name: &str| read(&format!("{prefix}_{name}")).filter(|text| !text.is_empty());
-        let in_file = filled("HTTP_TOKEN_FILE").map(|file| read_token(Path::new(&file))).transpose()?.flatten();
-        if let Some(token) = in_file.or_else(|| filled("HTTP_TOKEN")) {
-            return Ok(Some(token));
+        let file = filled("HTTP_TOKEN_FILE").map(|path| TokenFile::open(Path::new(&path))).transpose()?;
+        if let Some(token) = file.as_ref().and_then(TokenFile::token).or_else(|| filled("HTTP_TOKEN")) {
+            return Ok((Some(token), file.or(empty_file)));
         }
+        empty_file = empty_file.or(file);
     }
-    Ok(None)
-}
-
-fn read_token(path: &Path) -> Result<Option<String>, String> {
-    let text = std::fs::read_to_string(path);
-    let text = text.map_err(|error| format!("reading the token from {}: {error}", path.display()))?;
-    Ok(Some(text.trim().to_owned()).filter(|text| !text.is_empty()))
+    Ok((None, empty_file))
 }
 
 /// Returns the address with `https://`. A token must not travel in clear text when TLS was requested.
@@ -243,7 +251,7 @@ mod tests {
         let path = folder.path().join("token");
         std::fs::write(&path, " secret\n").unwrap();
         let file = path.to_str().unwrap();
-        let token = |variables: &[(&str, &str)]| token(&reader(variables)).unwrap();
+        let token = |variables: &[(&str, &str)]| token(&reader(variables)).unwrap().0;
         let both = [("CONSUL_HTTP_TOKEN", "t"), ("CONSUL_HTTP_TOKEN_FILE", file)];
         assert_eq!(token(&both).as_deref(), Some("secret"));
         assert_eq!(token(&[both[1], ("CALLBOARD_HTTP_TOKEN", "own")]).as_deref(), Some("own"));

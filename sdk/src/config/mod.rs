@@ -10,3 +10,6 @@ pub use environment::token_from_env;
 // Internals, public for the other crates of this workspace and for programs written for earlier releases.
 #[doc(hidden)]
 pub use environment::variable_in_use;
+
+#[doc(hidden)]
+pub use {crate::net::TokenFile, environment::token_source_from_env};

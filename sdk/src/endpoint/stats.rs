@@ -30,6 +30,11 @@ impl EndpointKey {
     pub fn number(self) -> u64 {
         self.0.into()
     }
+
+    /// Returns the key that keeps the endpoint's connections with mutual TLS apart from its plain ones, and the reverse.
+    pub(crate) fn twin(self) -> Self {
+        Self(!self.0)
+    }
 }
 
 /// Says how a call ended. A call that timed out or was cancelled is unanswered and has none of these outcomes; see

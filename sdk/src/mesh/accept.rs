@@ -16,7 +16,7 @@ use super::stream::MeshStream;
 use crate::error::{Cause, Error, chain};
 
 /// How long a TLS handshake may take.
-const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
+pub(super) const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
 /// The ALPN names of HTTP.
 const HTTP: &[&str] = &["h2", "http/1.1"];
 

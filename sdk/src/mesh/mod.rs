@@ -14,6 +14,7 @@ mod credentials;
 mod identity;
 mod intentions;
 mod peer_verifier;
+mod plaintext;
 mod prepare;
 mod renewal;
 mod settings;
@@ -24,5 +25,7 @@ pub use caller::{Admission, Caller};
 pub use credentials::Certificate;
 pub use identity::Mesh;
 pub use intentions::Intentions;
+#[doc(hidden)]
+pub use plaintext::Plaintext;
 pub use stream::MeshStream;
 pub use verdict::Refusal;

@@ -23,16 +23,25 @@ pub(super) fn prepare<B>(request: &mut Request<B>, settings: IncomingHttp, calle
     for name in with_underscore {
         match settings.underscores {
             Underscores::Reject => return None,
-            // CGI and its descendants read an underscore as a hyphen.
-            Underscores::Allow if name.as_str().replace('_', "-") != CLIENT_CERT.as_str() => {}
-            Underscores::Allow | Underscores::Drop => drop(headers.remove(name)),
+            Underscores::Allow => {}
+            Underscores::Drop => drop(headers.remove(name)),
         }
     }
-    match settings.hides_caller {
-        true => headers.remove(CLIENT_CERT),
-        false => headers.insert(CLIENT_CERT, caller.clone()),
-    };
+    remove_caller(headers);
+    if !settings.hides_caller {
+        headers.insert(CLIENT_CERT, caller.clone());
+    }
     Some(())
+}
+
+/// Removes the header that names the caller. CGI and its descendants read an underscore as a hyphen.
+pub(super) fn remove_caller(headers: &mut HeaderMap) {
+    let is_it = |name: &&HeaderName| {
+        name.as_str().bytes().map(|byte| if byte == b'_' { b'-' } else { byte }).eq(CLIENT_CERT.as_str().bytes())
+    };
+    while let Some(name) = headers.keys().find(is_it).cloned() {
+        headers.remove(name);
+    }
 }
 
 fn normalize_target(uri: &mut Uri, settings: IncomingHttp) -> Option<()> {

@@ -25,6 +25,7 @@ mod tls;
 #[cfg(feature = "tls")]
 mod tls_files;
 mod tls_options;
+mod token_file;
 mod upgraded;
 mod upload;
 
@@ -37,6 +38,7 @@ pub use dialer::{Dialer, Memory, MemoryListener, memory};
 pub use discard_body::discard;
 pub use header_scan::{find_header, has_header};
 pub(crate) use hyper_error::hyper_error;
+pub(crate) use pool::Peer;
 pub use pool::Pool;
 pub(crate) use pool_settings::Ping;
 pub use pool_settings::{Bounds, PoolSettings, Protocol};
@@ -53,6 +55,7 @@ pub(crate) use tls::signature_methods;
 #[cfg(feature = "check")]
 pub(crate) use tls::versions;
 pub use tls_options::TlsOptions;
+pub use token_file::TokenFile;
 pub use upgraded::UpgradedStream;
 pub(crate) use upload::Upload;
 pub use upload::UploadStalled;

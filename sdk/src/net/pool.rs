@@ -12,12 +12,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::connect::{self, ConnectError, ConnectionCount, Http1Sender};
-use super::dialer::Stream;
+use super::dialer::{Dialer, Stream};
 use super::idle_connections::{IdleConnections, Reuse};
 use super::pool_settings::{Bounds, Ping, PoolSettings, Protocol};
 use super::pooled_connection::{PooledConnection, Sender};
 use super::request_body::RequestBody;
 use super::shared_connections::Usage;
+
+/// The other end of a connection.
+pub(crate) struct Peer<'a> {
+    pub(crate) authority: &'a str,
+    pub(crate) socket: Option<SocketAddr>,
+    pub(crate) bounds: Bounds,
+    /// A dialer of the mesh, which replaces that of the pool, and the service in the peer's certificate.
+    pub(crate) mesh: Option<(&'a Dialer, &'a str)>,
+}
 
 /// Connections by key, such as an endpoint or a server. Clones share them.
 pub struct Pool<K, B> {
@@ -66,19 +75,7 @@ impl<K: Copy + Eq + Hash + Send + 'static, B: RequestBody> Pool<K, B> {
         socket: Option<SocketAddr>,
         bounds: Bounds,
     ) -> Result<PooledConnection<K, B>, ConnectError> {
-        if self.settings().protocol == Protocol::Http2 {
-            return self.lease_shared(key, authority, socket, bounds).await;
-        }
-        let mut found = self.shared.take(key);
-        if matches!(found, Reuse::Busy) {
-            // A connection whose response has just ended becomes ready once its task has run.
-            tokio::task::yield_now().await;
-            found = self.shared.take(key);
-        }
-        match found {
-            Reuse::Ready(sender, keep_alive) => Ok(self.http1(key, sender, keep_alive, true)),
-            Reuse::Busy | Reuse::None => self.lease_fresh(key, authority, socket, bounds).await,
-        }
+        self.lease_to(key, &Peer { authority, socket, bounds, mesh: None }, false).await
     }
 
     /// Returns a connection that no request has used. With HTTP/2 it is a shared one.
@@ -93,23 +90,36 @@ impl<K: Copy + Eq + Hash + Send + 'static, B: RequestBody> Pool<K, B> {
         socket: Option<SocketAddr>,
         bounds: Bounds,
     ) -> Result<PooledConnection<K, B>, ConnectError> {
+        self.lease_to(key, &Peer { authority, socket, bounds, mesh: None }, true).await
+    }
+
+    /// Returns a connection as [`Self::lease_fresh`] if `fresh`, otherwise as [`Self::lease`].
+    pub(crate) async fn lease_to(
+        &self,
+        key: K,
+        peer: &Peer<'_>,
+        fresh: bool,
+    ) -> Result<PooledConnection<K, B>, ConnectError> {
         if self.settings().protocol == Protocol::Http2 {
-            return self.lease_shared(key, authority, socket, bounds).await;
+            return self.lease_shared(key, peer).await;
+        }
+        let mut found = if fresh { Reuse::None } else { self.shared.take(key) };
+        if matches!(found, Reuse::Busy) {
+            // A connection whose response has just ended becomes ready once its task has run.
+            tokio::task::yield_now().await;
+            found = self.shared.take(key);
+        }
+        if let Reuse::Ready(sender, keep_alive) = found {
+            return Ok(self.http1(key, sender, keep_alive, true));
         }
         // Handshakes are boxed, because every call copies its future and few open a connection.
-        let (stream, count, opening) = Box::pin(self.open(key, authority, socket, bounds)).await?;
-        let sender = Box::pin(connect::http1(stream, authority, count)).await?;
+        let (stream, count, opening) = Box::pin(self.open(key, peer)).await?;
+        let sender = Box::pin(connect::http1(stream, peer.authority, count)).await?;
         drop(opening);
         Ok(self.http1(key, sender, None, false))
     }
 
-    async fn lease_shared(
-        &self,
-        key: K,
-        authority: &str,
-        socket: Option<SocketAddr>,
-        bounds: Bounds,
-    ) -> Result<PooledConnection<K, B>, ConnectError> {
+    async fn lease_shared(&self, key: K, peer: &Peer<'_>) -> Result<PooledConnection<K, B>, ConnectError> {
         let shared = self.shared.shared(key);
         let pooled = |(sender, stream), reused| PooledConnection { sender: Sender::Http2 { sender, stream }, reused };
         if let Some(leased) = shared.lease() {
@@ -119,7 +129,7 @@ impl<K: Copy + Eq + Hash + Send + 'static, B: RequestBody> Pool<K, B> {
         if let Some(leased) = shared.lease() {
             return Ok(pooled(leased, true));
         }
-        let (stream, count, opening) = match Box::pin(self.open(key, authority, socket, bounds)).await {
+        let (stream, count, opening) = match Box::pin(self.open(key, peer)).await {
             Ok(opened) => opened,
             // The request waits for a stream of an open connection.
             Err(error @ ConnectError::Bound { .. }) => {
@@ -128,7 +138,8 @@ impl<K: Copy + Eq + Hash + Send + 'static, B: RequestBody> Pool<K, B> {
             Err(error) => return Err(error),
         };
         let usage = Usage::new();
-        let sender = Box::pin(connect::http2(stream, authority, count, Arc::clone(&usage), self.shared.ping)).await?;
+        let sender =
+            Box::pin(connect::http2(stream, peer.authority, count, Arc::clone(&usage), self.shared.ping)).await?;
         drop(opening);
         let (leased, surplus) = shared.add(sender, usage);
         if surplus {
@@ -138,18 +149,14 @@ impl<K: Copy + Eq + Hash + Send + 'static, B: RequestBody> Pool<K, B> {
     }
 
     /// Opens a connection within the limits.
-    async fn open(
-        &self,
-        key: K,
-        authority: &str,
-        socket: Option<SocketAddr>,
-        bounds: Bounds,
-    ) -> Result<(Stream, ConnectionCount, Arc<()>), ConnectError> {
+    async fn open(&self, key: K, peer: &Peer<'_>) -> Result<(Stream, ConnectionCount, Arc<()>), ConnectError> {
+        let Peer { authority, socket, bounds, mesh } = *peer;
         let reached = |(what, max)| ConnectError::Bound { authority: authority.to_owned(), what, max };
         let (count, opening) = self.shared.reserve(key, bounds).map_err(reached)?;
         let settings = self.settings();
         let timeout = bounds.connect_timeout.unwrap_or(settings.connect_timeout);
-        let stream = connect::open(&settings.dialer, authority, socket, timeout).await?;
+        let mesh = mesh.map(|(dialer, service)| dialer.for_service(service));
+        let stream = connect::open(mesh.as_ref().unwrap_or(&settings.dialer), authority, socket, timeout).await?;
         Ok((stream, count, opening))
     }
 

@@ -79,6 +79,11 @@ impl DesiredAttributes {
         versions.latest
     }
 
+    /// Has the attributes sent again, although they are unchanged.
+    pub(super) fn resend(&self) {
+        self.versions.send_modify(|versions| versions.latest += 1);
+    }
+
     /// Records that the registry has accepted a version.
     pub(super) fn confirm(&self, version: u64) {
         self.versions.send_modify(|versions| versions.confirmed = version);

@@ -76,7 +76,12 @@ impl Reconciler {
 
     /// Keeps the registration correct until the token is cancelled, then deregisters.
     pub(super) async fn run(mut self, end: CancellationToken) {
+        let mut token = self.api.transport.token();
         while !end.is_cancelled() {
+            if std::mem::replace(&mut token, self.api.transport.token()) != token {
+                // An agent keeps the registry up to date with the token of the last registration.
+                self.state.attributes.resend();
+            }
             match self.plan.next(Instant::now()) {
                 Act::Rest(until) => {
                     let update_due = async {

@@ -168,6 +168,15 @@ impl Service {
         self
     }
 
+    /// Adds a metadata pair, unless the key is set or the pairs that a registration adds would lose their room.
+    #[doc(hidden)]
+    pub fn default_meta(mut self, key: &str, value: &str) -> Self {
+        if self.request.meta.len() + 3 < META_MAX {
+            self.request.meta.entry(key.to_owned()).or_insert_with(|| value.to_owned());
+        }
+        self
+    }
+
     /// Sets the load-balancing weight while the instance is passing, 1 to 65535.
     pub fn weight(mut self, weight: u16) -> Self {
         self.weights().passing = weight.into();

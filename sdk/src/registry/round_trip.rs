@@ -1,6 +1,7 @@
 //! Sends one request to one server, with the client's credentials. `transport` selects the server.
 
 use std::hash::Hash;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use callboard_proto::api::meta;
@@ -13,7 +14,7 @@ use hyper::body::Incoming;
 use super::api_request::{ApiRequest, ApiResponse, Failure, Idempotency, RequestKind};
 use super::servers::Server;
 use super::streamed_response::StreamedResponse;
-use crate::net::{Address, Bounds, Pool, PooledConnection, Protocol, ReplayBody, RequestBody};
+use crate::net::{Address, Bounds, Pool, PooledConnection, Protocol, ReplayBody, RequestBody, TokenFile};
 
 /// Maximum size of a response in bytes: a hundred thousand instances with their checks.
 const RESPONSE_MAX: usize = 256 << 20;
@@ -22,10 +23,15 @@ const RESPONSE_MAX: usize = 256 << 20;
 #[derive(Debug)]
 pub(super) struct Credentials {
     pub(super) token: Option<HeaderValue>,
+    pub(super) token_file: Option<Arc<TokenFile>>,
     pub(super) authorization: Option<HeaderValue>,
 }
 
 impl Credentials {
+    pub(super) fn token(&self) -> Option<HeaderValue> {
+        self.token_file.as_ref().and_then(|file| file.header()).or_else(|| self.token.clone())
+    }
+
     /// Sends a request over a new connection and returns once the response headers have arrived.
     pub(super) async fn open(
         &self,
@@ -154,8 +160,8 @@ impl Credentials {
             Protocol::Http2 => builder.uri(format!("http://{authority}{path}{}", request.target)),
         }
         .header(ACCEPT, HeaderValue::from_static(accepted));
-        if let Some(token) = &self.token {
-            builder = builder.header(meta::TOKEN, token.clone());
+        if let Some(token) = self.token() {
+            builder = builder.header(meta::TOKEN, token);
         }
         if let Some(authorization) = &self.authorization {
             builder = builder.header(AUTHORIZATION, authorization.clone());

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::{HeaderValue, Method};
+use http::{HeaderValue, Method, StatusCode};
 use http_body_util::Full;
 use tokio::time::Instant;
 use tracing::debug;
@@ -21,7 +21,7 @@ use super::round_trip::{self, Credentials, is_change_stream};
 use super::servers::{Server, Servers};
 use super::streamed_response::StreamedResponse;
 use crate::error::{Error, chain};
-use crate::net::{self, Address, Dialer, Ping, Pool, PoolSettings, Protocol, Resolver};
+use crate::net::{self, Address, Dialer, Ping, Pool, PoolSettings, Protocol, Resolver, TokenFile};
 
 /// The keep-alive pings by which blocking queries notice a server that has stopped responding.
 const PING: Ping = Ping { interval: Duration::from_millis(2500), timeout: Duration::from_secs(2), while_idle: true };
@@ -86,7 +86,7 @@ impl Transport {
         };
         Ok(Self {
             servers: Servers::new(settings.servers, resolver),
-            credentials: Credentials { token: settings.token, authorization: settings.authorization },
+            credentials: Credentials { token: settings.token, token_file: None, authorization: settings.authorization },
             connect_timeout: settings.connect_timeout,
             dialer: settings.dialer,
             multiplex: settings.multiplex,
@@ -94,6 +94,21 @@ impl Transport {
             pool: Pool::new(pool),
             limits: ConnectionLimits::default(),
         })
+    }
+
+    pub(crate) fn with_token_file(mut self, file: Option<Arc<TokenFile>>) -> Self {
+        self.credentials.token_file = file;
+        self
+    }
+
+    /// Returns the token of the next request.
+    pub(crate) fn token(&self) -> Option<HeaderValue> {
+        self.credentials.token()
+    }
+
+    /// Returns whether a request was refused whose token has been replaced since, as may happen while it waits.
+    fn has_newer_token(&self, response: &ApiResponse, sent: Option<&HeaderValue>) -> bool {
+        response.status == StatusCode::FORBIDDEN && self.token().as_ref() != sent
     }
 
     /// Returns the servers as configured.
@@ -150,6 +165,7 @@ impl Transport {
         let (method, body, idempotency) = (&Method::GET, &Bytes::new(), Idempotency::Safe);
         let request = ApiRequest { method, target, body, idempotency, timeout, kind: RequestKind::ChangeStream };
         let slot = StreamSlot::take(&server.stream_slots, streams);
+        let token = self.token();
         let opened = self.credentials.begin(&self.shared, (server.id, slot.connection()), &server, request, false);
         let error = match tokio::time::timeout(timeout, opened).await {
             Ok(Ok((connection, response))) if is_change_stream(response.headers()) => {
@@ -167,6 +183,7 @@ impl Transport {
                 }));
             }
             Ok(Ok((connection, response))) => match round_trip::whole(connection, response, &server, request).await {
+                Ok(response) if self.has_newer_token(&response, token.as_ref()) => return None,
                 Ok(response) if !response.status.is_server_error() => {
                     self.responded(&server, request.finds_no_leader(response.status, &response.headers));
                     return Some(Followed::Whole(response));
@@ -235,11 +252,15 @@ impl Transport {
             // With a response in hand, a server that hangs must not hold up the read.
             let timeout = if leaderless.is_some() { request.timeout.min(BETTER_RESPONSE_MAX) } else { request.timeout };
             let request = ApiRequest { timeout, ..request };
+            let token = self.token();
             let (tried, result) = match (request.kind, others.first()) {
                 // Boxed, because many of these futures exist at the same time, most of them waiting.
                 (RequestKind::Read, Some(second)) => Box::pin(self.send_hedged(first, second, request)).await,
                 _ => (1, Box::pin(self.send_to(first, request)).await),
             };
+            if result.as_ref().is_ok_and(|response| self.has_newer_token(response, token.as_ref())) {
+                continue;
+            }
             rest = &rest[tried.min(rest.len())..];
             let idempotent = request.idempotency == Idempotency::Safe;
             match result {

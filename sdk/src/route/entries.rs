@@ -44,7 +44,7 @@ impl Entries {
         self.routers.get(&service.to_ascii_lowercase())
     }
 
-    pub(super) fn defaults(&self, service: &str) -> Option<&ServiceDefaults> {
+    pub(crate) fn defaults(&self, service: &str) -> Option<&ServiceDefaults> {
         self.defaults.get(&service.to_ascii_lowercase())
     }
 }

@@ -3,11 +3,12 @@
 use axum::Router;
 use axum::extract::{ConnectInfo, Request};
 use axum::middleware::from_fn;
+use tokio_util::either::Either;
 use tonic::service::Routes;
 use tonic::transport::server::{Connected, TcpConnectInfo};
 use tower::util::MapRequestLayer;
 
-use crate::axum::mesh::enforce;
+use crate::axum::mesh::{Accepted, Peer, enforce};
 use crate::mesh::{Caller, MeshStream};
 
 impl Connected for MeshStream {
@@ -18,6 +19,18 @@ impl Connected for MeshStream {
     }
 }
 
+impl Connected for Accepted {
+    type ConnectInfo = (Peer, TcpConnectInfo);
+
+    fn connect_info(&self) -> Self::ConnectInfo {
+        let tcp = match &self.stream {
+            Either::Left(stream) => stream.tcp(),
+            Either::Right(stream) => stream,
+        };
+        (self.peer.clone(), tcp.connect_info())
+    }
+}
+
 /// Puts the intentions in front of the routes.
 pub(super) fn enforced(routes: Routes) -> Routes {
     let router = Router::new().fallback_service(routes.into_axum_router());
@@ -25,8 +38,8 @@ pub(super) fn enforced(routes: Routes) -> Routes {
 }
 
 fn split_connect_info(mut request: Request) -> Request {
-    if let Some((caller, tcp)) = request.extensions_mut().remove::<(Caller, TcpConnectInfo)>() {
-        request.extensions_mut().insert(ConnectInfo(caller));
+    if let Some((peer, tcp)) = request.extensions_mut().remove::<(Peer, TcpConnectInfo)>() {
+        request.extensions_mut().insert(ConnectInfo(peer));
         request.extensions_mut().insert(tcp);
     }
     request

@@ -62,6 +62,7 @@ where
         }
         .err_into()
     })
+    .declaring("grpc")
 }
 
 fn incoming<L: Listener>(listener: L) -> impl Stream<Item = Result<L::Io, Infallible>> {

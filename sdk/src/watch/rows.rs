@@ -51,6 +51,8 @@ pub fn endpoint(entry: &ServiceEntry) -> Endpoint {
     endpoint.is_suspect = entry.checks.iter().any(|check| check.id.as_str().starts_with(CALLERS_VERDICT));
     if !service.socket_path.is_empty() {
         endpoint = endpoint.at_path(&service.socket_path);
+    } else if service.connect["Native"] == true {
+        endpoint.mesh_service = Some(service.service.as_str().into());
     }
     if &*service.kind == "connect-proxy" {
         let id = service.proxy["DestinationServiceID"].as_str().filter(|id| !id.is_empty());

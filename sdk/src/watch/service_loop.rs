@@ -12,6 +12,7 @@ use bytes::Bytes;
 use callboard_proto::api::meta::ReadMeta;
 use callboard_proto::api::query::{ReadOptions, SLOTS_PARAM, escape};
 use callboard_proto::{Index, ServiceName, spill};
+use tokio::sync::Notify;
 use tokio::time::Instant;
 use tracing::{debug, warn};
 
@@ -49,6 +50,8 @@ pub(crate) struct ServiceLoop {
     removal_check: RemovalCheck,
     changes: Option<ChangeStream>,
     is_connect: bool,
+    /// Told of endpoints that declare mutual TLS.
+    mesh_seen: Arc<Notify>,
 }
 
 /// A usable response.
@@ -69,6 +72,7 @@ impl ServiceLoop {
         store: Option<Store>,
         removal: MassRemovalSettings,
         endpoint_dialer: Option<Dialer>,
+        mesh_seen: Arc<Notify>,
     ) -> Self {
         Self {
             service,
@@ -79,6 +83,7 @@ impl ServiceLoop {
             removal_check: RemovalCheck::new(endpoint_dialer, &removal),
             changes: None,
             is_connect: false,
+            mesh_seen,
         }
     }
 
@@ -192,6 +197,9 @@ impl ServiceLoop {
 
     async fn accept(&mut self, rows: Rows) {
         self.removal_guard.settle();
+        if rows.endpoints.iter().any(|endpoint| endpoint.mesh_service.is_some()) {
+            self.mesh_seen.notify_one();
+        }
         if let (Some(writer), Some(body)) = (&self.writer, rows.body) {
             writer.write(LastGood::now(rows.meta.index, body));
         }

@@ -91,7 +91,12 @@ impl Admin {
         match request.uri().path() {
             "/live" => text(StatusCode::OK, "live\n"),
             "/ready" => {
-                let reasons = self.unready();
+                let mut reasons = self.unready();
+                // Not by default, because an application may wait for its sidecar before it listens.
+                let asks = request.uri().query().is_some_and(|query| query.starts_with("application"));
+                if asks && self.registration.is_critical() {
+                    reasons.push("the application does not pass its checks".to_owned());
+                }
                 if reasons.is_empty() {
                     text(StatusCode::OK, "ready\n")
                 } else {

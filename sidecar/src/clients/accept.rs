@@ -15,7 +15,6 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
-use callboard::mesh::Mesh;
 use futures_util::FutureExt;
 use http::header::{CONNECTION, HeaderValue};
 use http::{Request, Response, Version};
@@ -81,8 +80,6 @@ pub(crate) enum ListenerTarget {
     Outbound(Arc<Outbound>),
     /// The local application.
     Inbound(Inbound),
-    /// The local application, for raw connections with mutual TLS.
-    MeshTcp(Arc<WorkerUpstream>, Mesh),
 }
 
 impl ListenerTarget {
@@ -91,9 +88,25 @@ impl ListenerTarget {
         match self {
             ListenerTarget::Upstream(local) => Some(Arc::clone(&local.read())),
             ListenerTarget::Inbound(inbound) => Some(Arc::clone(inbound.application())),
-            ListenerTarget::MeshTcp(local, _) => Some(Arc::clone(local)),
             ListenerTarget::Outbound(_) => None,
         }
+    }
+
+    /// Prepares a new connection. Returns its service too, if that is raw TCP.
+    async fn open(&self, socket: Socket, worker: &Worker) -> io::Result<(ClientStream, Option<Arc<WorkerUpstream>>)> {
+        let local = self.service();
+        if let ListenerTarget::Inbound(inbound) = self {
+            return Ok((inbound.admit(socket, worker).await?, local.filter(|local| local.upstream.is_tcp())));
+        }
+        if let Some(local) = &local {
+            // A client that speaks first shows its protocol itself.
+            tokio::select! {
+                biased;
+                () = local.wait_for_protocol() => {}
+                readable = socket.readable() => readable?,
+            }
+        }
+        Ok((ClientStream::Plain(socket), local.filter(|local| local.is_tcp())))
     }
 
     /// Returns the service of a request.
@@ -102,7 +115,6 @@ impl ListenerTarget {
         match self {
             ListenerTarget::Upstream(local) => Ok(Arc::clone(&local.read())),
             ListenerTarget::Inbound(inbound) => Ok(Arc::clone(inbound.application())),
-            ListenerTarget::MeshTcp(local, _) => Ok(Arc::clone(local)),
             ListenerTarget::Outbound(outbound) => outbound.find(request).map_err(Box::new),
         }
     }
@@ -112,7 +124,7 @@ impl ListenerTarget {
         let local = match self {
             ListenerTarget::Upstream(local) => Arc::clone(&local.read()),
             ListenerTarget::Inbound(inbound) => inbound.without_mesh()?,
-            ListenerTarget::Outbound(_) | ListenerTarget::MeshTcp(..) => return None,
+            ListenerTarget::Outbound(_) => return None,
         };
         local.upstream.detects_tcp().then_some(local)
     }
@@ -193,7 +205,7 @@ impl Worker {
                     match &*target {
                         ListenerTarget::Upstream(local) => local.read().close_stale_connections(),
                         ListenerTarget::Outbound(outbound) => outbound.close_stale_connections(),
-                        ListenerTarget::Inbound(_) | ListenerTarget::MeshTcp(..) => {}
+                        ListenerTarget::Inbound(_) => {}
                     }
                     true
                 });
@@ -280,24 +292,13 @@ impl Worker {
         // Most connections are idle HTTP/1 connections, so the other cases are boxed to keep this future small.
         let ends = if expects_header { Box::pin(proxy_protocol::read(&mut socket)).await? } else { None };
         let address = ends.map_or(address, |ends| ends.source.ip());
-        if let ListenerTarget::Upstream(local) = &*target {
-            let local = Arc::clone(&local.read());
-            if local.upstream.is_tcp() {
-                let link = Link::accepted(ClientStream::Plain(socket), Bytes::new());
-                Box::pin(tcp::serve(tcp::Client { link, ends, address, caller: None }, local, &self)).await;
-                return Ok(());
-            }
-        }
-        let socket = match &*target {
-            ListenerTarget::Inbound(inbound) => Box::pin(inbound.admit(socket)).await?,
-            ListenerTarget::MeshTcp(local, mesh) => {
-                let client = Box::pin(tcp::Client::admit(socket, ends, address, mesh, local)).await?;
-                Box::pin(tcp::serve(client, Arc::clone(local), &self)).await;
-                return Ok(());
-            }
-            _ => ClientStream::Plain(socket),
-        };
+        let (socket, raw) = Box::pin(target.open(socket, &self)).await?;
         let caller = socket.caller().cloned();
+        if let Some(local) = raw {
+            let (link, caller) = (Link::accepted(socket, Bytes::new()), caller.map(|caller| caller.service().into()));
+            Box::pin(tcp::serve(tcp::Client { link, ends, address, caller }, local, &self)).await;
+            return Ok(());
+        }
         let state = self.connections.add(ConnectionKind::Http1);
         let detected = {
             let mut detecting = pin!(ClientIo::detect(socket, Arc::clone(&state)));
@@ -417,7 +418,7 @@ async fn answer(
     report.join_trace(request.headers_mut(), client.worker.trace_sample);
     let mut response = match (&*target, service) {
         (_, Err(error)) => error.answer(&client, AnswerForm::of(request.headers())),
-        (ListenerTarget::Upstream(_) | ListenerTarget::MeshTcp(..), Ok(local)) => {
+        (ListenerTarget::Upstream(_), Ok(local)) => {
             local.wait_for_protocol().await;
             forward_http::forward(&local, &client, request, &report).await
         }

@@ -219,6 +219,9 @@ struct Row {
 /// Time between two sweeps, the unit of all time limits here.
 pub(crate) const SWEEP: Duration = Duration::from_secs(1);
 
+/// Sweeps without a request after which a shutdown closes a connection whose client ignores it.
+const SILENT_MAX: u32 = 5;
+
 impl ConnectionTracker {
     /// Creates a tracker with the time limits of its connections.
     pub(crate) fn new(request_header: Duration, idle: Duration) -> ConnectionTracker {
@@ -248,6 +251,7 @@ impl ConnectionTracker {
     /// Checks every connection: removes closed ones, and signals those that were idle or sent an incomplete request
     /// head for too long.
     pub(crate) fn sweep(&self) {
+        let is_closing = self.signal.load(Ordering::Relaxed) != ShutdownSignal::Run as u8;
         self.rows.lock().retain_mut(|row| {
             // Only the tracker holds the state: the connection has ended.
             if Arc::strong_count(&row.state) == 1 {
@@ -265,7 +269,8 @@ impl ConnectionTracker {
             let in_head = row.kind == ConnectionKind::Http1 && row.state.head.load(Ordering::Relaxed);
             row.head = if in_head { row.head + 1 } else { 0 };
             let quiet_max = self.quiet_max.saturating_add(u32::from(!busy));
-            if row.head > self.head_max || row.quiet > quiet_max {
+            let is_silent = is_closing && row.quiet > SILENT_MAX && !row.state.blocked.load(Ordering::Relaxed);
+            if row.head > self.head_max || row.quiet > quiet_max || is_silent {
                 row.state.send(ShutdownSignal::Drop);
             } else if row.quiet > self.quiet_max {
                 // A request that arrives at this moment is still served.
@@ -278,18 +283,24 @@ impl ConnectionTracker {
     /// Lets connections end when their clients expect it: HTTP/2 sends GOAWAY. An HTTP/1 connection ends with its next
     /// response, because a client may be sending a request on it at any time.
     pub(crate) fn finish_when_used(&self) {
-        let rows = self.rows.lock();
         self.replaced.store(true, Ordering::Relaxed);
-        for row in rows.iter().filter(|row| row.kind == ConnectionKind::Other) {
+        self.finish_http2();
+    }
+
+    /// Sends GOAWAY on the open HTTP/2 connections.
+    pub(crate) fn finish_http2(&self) {
+        for row in self.rows.lock().iter().filter(|row| row.kind == ConnectionKind::Other) {
             row.state.send(ShutdownSignal::Finish);
         }
     }
 
     /// Signals every connection, including future ones.
     pub(crate) fn send(&self, signal: ShutdownSignal) {
-        let rows = self.rows.lock();
+        let mut rows = self.rows.lock();
         self.signal.fetch_max(signal as u8, Ordering::Relaxed);
-        for row in rows.iter() {
+        for row in rows.iter_mut() {
+            // Every client gets a whole sweep to react.
+            row.quiet = row.quiet.min(SILENT_MAX - 1);
             row.state.send(signal);
         }
     }
@@ -353,6 +364,19 @@ mod tests {
         other.received();
         (0..3).for_each(|_| tracker.sweep());
         assert_eq!((slow.signal(), other.signal()), (ShutdownSignal::Drop, ShutdownSignal::Run));
+    }
+
+    #[test]
+    fn a_shutdown_waits_for_requests_but_not_for_silent_clients() {
+        let tracker = ConnectionTracker::new(Duration::from_secs(30), Duration::from_secs(600));
+        let (silent, waiting) = (tracker.add(ConnectionKind::Other), tracker.add(ConnectionKind::Other));
+        let _busy = RequestGuard::new(&waiting);
+        (0..60).for_each(|_| tracker.sweep());
+        tracker.send(ShutdownSignal::Finish);
+        tracker.sweep();
+        assert_eq!(silent.signal(), ShutdownSignal::Finish);
+        tracker.sweep();
+        assert_eq!((silent.signal(), waiting.signal()), (ShutdownSignal::Drop, ShutdownSignal::Finish));
     }
 
     #[test]

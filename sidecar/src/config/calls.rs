@@ -11,8 +11,8 @@ use crate::error::Error;
 /// The settings of calls to one service.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CallConfig {
-    /// Whether instances are called over mutual TLS with certificates of the registry's CA.
-    pub mesh: bool,
+    /// Whether instances are called over mutual TLS with certificates of the registry's CA; `None` follows each instance.
+    pub mesh: Option<bool>,
     /// Time to establish a connection to an instance; `None` selects the value of `timeouts`.
     pub connect_timeout: Option<Duration>,
     /// Time for an instance to start its response; `None` selects the value of `timeouts`.
@@ -62,7 +62,7 @@ pub struct CallConfig {
 impl Default for CallConfig {
     fn default() -> CallConfig {
         CallConfig {
-            mesh: false,
+            mesh: None,
             connect_timeout: None,
             response_timeout: None,
             try_timeout: None,
@@ -95,7 +95,7 @@ impl Default for CallConfig {
 pub(crate) struct CallsLayer {
     /// Whether instances are called over mutual TLS with certificates of the registry's CA, as those behind an
     /// `[inbound]` port with `mesh`, or behind an Envoy of Consul's mesh. Needs `service.name`, the identity of the
-    /// caller. Default: false.
+    /// caller. Default: only the instances that are registered as `Connect.Native`.
     mesh: Option<bool>,
     /// Time to establish a connection to an instance. Default: `timeouts.connect`.
     #[schemars(with = "Option<String>")]
@@ -234,7 +234,7 @@ impl CallsLayer {
         }
         let time = |set: Option<Time>| set.map(|Time(time)| time);
         Ok(CallConfig {
-            mesh: self.mesh.unwrap_or(defaults.mesh),
+            mesh: self.mesh,
             connect_timeout: time(self.connect_timeout),
             response_timeout: time(self.response_timeout),
             try_timeout: time(self.try_timeout),

@@ -78,7 +78,7 @@ fn check_upstream(upstream: &UpstreamConfig) -> Result<(), String> {
     }
     if let Some(port) = &selection.port {
         callboard_proto::ports::check_name(port)?;
-        if upstream.calls.mesh {
+        if upstream.calls.mesh == Some(true) {
             return Err("port cannot be combined with mesh, because a proxy leads to one port".to_owned());
         }
     }

@@ -7,6 +7,7 @@ use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use callboard::config::token_source_from_env;
 use schemars::JsonSchema;
 use serde::de::value::MapAccessDeserializer;
 use serde::de::{MapAccess, Visitor};
@@ -31,7 +32,7 @@ pub(crate) struct Layer {
     pub(crate) control: Vec<String>,
     #[serde(skip)]
     pub(crate) token: Option<String>,
-    /// File with the token for the control nodes.
+    /// File with the token for the control nodes. A replaced file takes effect without a reload.
     pub(crate) token_file: Option<PathBuf>,
     /// Datacenter to query. Default: the control node's datacenter.
     pub(crate) datacenter: Option<String>,
@@ -125,7 +126,8 @@ pub(crate) struct InboundLayer {
     /// Address for callers, such as `0.0.0.0:21000`. Default: no such port.
     #[schemars(with = "Option<String>")]
     listen: Option<Listen>,
-    /// Protocol of the application: `http`, `http1`, `http2`, `grpc` or `tcp`. Default: `http`.
+    /// Protocol of the application: `http`, `http1`, `http2`, `grpc` or `tcp`. It is registered, so that
+    /// callers follow it. Default: `http`, which is HTTP/2 for gRPC and where `service-defaults` say so.
     #[schemars(with = "Option<String>")]
     protocol: Option<Parsed<Protocol>>,
     /// Concurrent requests; further ones are refused with 503, and their callers try another instance. Default: no limit.
@@ -133,6 +135,9 @@ pub(crate) struct InboundLayer {
     /// Whether callers need a certificate of the registry's CA, and the permission of its intentions. Default: false.
     #[serde(default)]
     mesh: bool,
+    /// With `mesh`: exact paths whose GET and HEAD need no certificate, such as `/metrics`. Default: none.
+    #[serde(default)]
+    expose: Vec<String>,
     /// Where the application listens: `ADDRESS:PORT` or `unix:/PATH`. Default: `service.port` on 127.0.0.1.
     #[schemars(with = "Option<String>")]
     application: Option<Listen>,
@@ -148,7 +153,7 @@ pub(crate) struct InboundLayer {
 impl InboundLayer {
     fn finish(self, has_service: bool) -> Result<Option<InboundConfig>, Error> {
         let listen = match self.listen {
-            None if self.protocol.is_some() || self.requests_max.is_some() => {
+            None if self.protocol.is_some() || self.requests_max.is_some() || !self.expose.is_empty() => {
                 return Err(Error::usage("inbound needs the address for callers: inbound.listen"));
             }
             None => return Ok(None),
@@ -164,12 +169,19 @@ impl InboundLayer {
             return Err(Error::usage("inbound.requests_max must be at least 1"));
         }
         let protocol = self.protocol.map(|Parsed(protocol)| protocol).unwrap_or_default();
+        if let Some(path) = self.expose.iter().find(|path| !path.starts_with('/') || path.contains(['?', '*'])) {
+            return Err(Error::usage(format!("inbound.expose takes exact paths such as /metrics, not {path:?}")));
+        }
+        if protocol == Protocol::Tcp && !self.expose.is_empty() {
+            return Err(Error::usage("inbound.expose needs an HTTP protocol, because TCP has no paths"));
+        }
         let requests_max = self.requests_max.unwrap_or(u32::MAX);
         Ok(Some(InboundConfig {
             listen,
             protocol,
             requests_max,
             mesh: self.mesh,
+            expose: self.expose,
             application: self.application.map(|Listen(address)| address),
             accept_proxy_protocol: self.accept_proxy_protocol,
             send_proxy_protocol: self.send_proxy_protocol,
@@ -206,8 +218,7 @@ pub(crate) struct UpstreamLong {
     /// Local address for the application: `ADDRESS:PORT`, a port alone, or `unix:/PATH`.
     #[schemars(with = "String")]
     listen: Listen,
-    /// Protocol of the instances: `http`, `http1`, `http2`, `grpc` or `tcp`. Default: `http`, which selects HTTP/2 where
-    /// the metadata of every instance declares it.
+    /// Protocol of the instances: `http`, `http1`, `http2`, `grpc` or `tcp`. Default: `auto`, what the service declares.
     #[schemars(with = "Option<String>")]
     protocol: Option<Parsed<Protocol>>,
     /// Balancing policy: `round-robin`, `weighted`, `random`, `least-request`, `peak-ewma`, `prequal`, or `hash`,
@@ -292,10 +303,10 @@ pub(crate) struct TimeoutsLayer {
     /// Time that the first request to a service waits for its instances. Default: `3s`.
     #[schemars(with = "Option<String>")]
     pub(crate) discover: Option<Time>,
-    /// During shutdown: time between reporting critical and closing the listeners. Default: `2s`.
+    /// During shutdown: time between reporting critical and closing the inbound port. Default: `2s`.
     #[schemars(with = "Option<String>")]
     pub(crate) settle: Option<Time>,
-    /// During shutdown: time for requests in flight to finish. Default: `30s`.
+    /// During shutdown: time for requests in flight to finish and, with `run`, for the application to exit. Default: `30s`.
     #[schemars(with = "Option<String>")]
     pub(crate) drain: Option<Time>,
 }
@@ -311,8 +322,12 @@ impl Layer {
     pub(crate) fn from_consul_environment(get: impl Fn(&str) -> Option<String>) -> Result<Layer, Error> {
         let servers = get("CONSUL_HTTP_ADDR").unwrap_or_default();
         let servers = servers.split(',').map(str::trim).filter(|text| !text.is_empty());
-        let token = callboard::config::token_from_env().map_err(|error| Error::usage(error.to_string()))?;
-        Ok(Layer { control: servers.map(str::to_owned).collect(), token, ..Layer::default() })
+        let (token, file) = token_source_from_env().map_err(|error| Error::usage(error.to_string()))?;
+        let (token, token_file) = match file.filter(|file| file.token().is_some() && file.path().is_file()) {
+            Some(file) => (None, Some(file.path().to_owned())),
+            None => (token, None),
+        };
+        Ok(Layer { control: servers.map(str::to_owned).collect(), token, token_file, ..Layer::default() })
     }
 
     /// Merges two layers; values of this one take precedence.
@@ -349,15 +364,14 @@ impl Layer {
     /// Fills in the defaults and checks the complete settings.
     pub(crate) fn finish(self) -> Result<Config, Error> {
         let defaults = Config::default();
-        let token = match (self.token, self.token_file) {
-            (Some(token), _) => Some(token),
-            (None, Some(path)) => Some(
-                std::fs::read_to_string(&path)
-                    .map_err(|source| Error::ReadFile { path: path.clone(), source })?
-                    .trim()
-                    .to_owned(),
-            ),
-            (None, None) => None,
+        let (token, token_file) = match self.token_file {
+            Some(path) => match std::fs::read_to_string(&path) {
+                Ok(_) if path.is_file() => (None, Some(path)),
+                // A pipe can be read only once.
+                Ok(text) => (Some(text.trim().to_owned()), None),
+                Err(source) => return Err(Error::ReadFile { path, source }),
+            },
+            None => (self.token, None),
         };
         let servers = either(self.control, defaults.control.servers);
         let domain = self.domain.unwrap_or_else(|| "consul".to_owned());
@@ -374,7 +388,13 @@ impl Layer {
             services_max: self.outbound_services_max.unwrap_or(1_024),
         });
         let config = Config {
-            control: ControlConfig { servers, token, datacenter: self.datacenter, cache_dir: self.cache_dir },
+            control: ControlConfig {
+                servers,
+                token,
+                token_file,
+                datacenter: self.datacenter,
+                cache_dir: self.cache_dir,
+            },
             inbound: self.inbound.finish(self.service.name.is_some())?,
             service: self.service.finish()?,
             upstreams: self
@@ -483,7 +503,7 @@ impl UpstreamLayer {
                     return Err(Error::usage(format!("the upstream at {} needs a service or a query", long.listen.0)));
                 };
                 let calls = long.calls.or(general.clone()).finish(&format!("upstreams ({service}): calls"))?;
-                if calls.mesh && long.service.is_none() {
+                if calls.mesh == Some(true) && long.service.is_none() {
                     return Err(Error::usage(format!(
                         "upstream {service}: mesh needs the service that the query returns"
                     )));

@@ -63,8 +63,8 @@ impl Config {
     /// Returns whether connections use certificates of the registry's CA.
     pub(crate) fn uses_mesh(&self) -> bool {
         self.inbound.as_ref().is_some_and(|inbound| inbound.mesh)
-            || self.outbound.as_ref().is_some_and(|outbound| outbound.calls.mesh)
-            || self.upstreams.iter().any(|upstream| upstream.calls.mesh)
+            || self.outbound.as_ref().is_some_and(|outbound| outbound.calls.mesh == Some(true))
+            || self.upstreams.iter().any(|upstream| upstream.calls.mesh == Some(true))
     }
 
     /// Returns the keys of settings that differ in `new` and take effect only after a restart.
@@ -99,6 +99,8 @@ pub struct ControlConfig {
     pub servers: Vec<String>,
     /// The token sent with every request.
     pub token: Option<String>,
+    /// A file with the token, which is followed and takes precedence.
+    pub token_file: Option<PathBuf>,
     /// The datacenter to query; by default the control node's own.
     pub datacenter: Option<String>,
     /// The directory for the last known catalog, which serves a start without a control node.
@@ -110,6 +112,7 @@ impl Default for ControlConfig {
         ControlConfig {
             servers: vec!["http://127.0.0.1:8500".to_owned()],
             token: None,
+            token_file: None,
             datacenter: None,
             cache_dir: None,
         }
@@ -158,6 +161,8 @@ pub struct InboundConfig {
     pub requests_max: u32,
     /// Whether callers need a certificate of the registry's CA, and the permission of its intentions.
     pub mesh: bool,
+    /// With `mesh`: the paths that are also served in plaintext.
+    pub expose: Vec<String>,
     /// Where the application listens; `port` of the service on 127.0.0.1 if `None`.
     pub application: Option<ListenAddress>,
     /// Whether connections begin with a header of the PROXY protocol.
@@ -208,9 +213,9 @@ pub struct Timeouts {
     pub handover: Duration,
     /// The maximum wait for the first catalog data of a service that was just opened on the outbound port.
     pub discover: Duration,
-    /// During a drain: the time between reporting critical and closing the listeners.
+    /// During a drain: the time between reporting critical and closing the inbound port.
     pub settle: Duration,
-    /// During a drain: the maximum wait for requests in flight.
+    /// During a drain: the maximum wait for requests in flight and the application together.
     pub drain: Duration,
 }
 

@@ -84,6 +84,7 @@ fn inbound(inbound: &InboundConfig) -> Value {
         ("protocol", protocol(inbound.protocol)),
         ("requests_max", limit(inbound.requests_max)),
         ("mesh", inbound.mesh.into()),
+        ("expose", json!(inbound.expose)),
         ("application", json!(inbound.application)),
         ("accept_proxy_protocol", inbound.accept_proxy_protocol.into()),
         ("send_proxy_protocol", json!(inbound.send_proxy_protocol)),
@@ -108,7 +109,8 @@ fn upstream(upstream: &UpstreamConfig) -> Value {
 
 fn protocol(protocol: Protocol) -> Value {
     match protocol {
-        Protocol::Auto => "http",
+        Protocol::Auto => "auto",
+        Protocol::Http => "http",
         Protocol::Http1 => "http1",
         Protocol::Http2 => "http2",
         Protocol::Tcp => "tcp",

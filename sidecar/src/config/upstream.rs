@@ -34,7 +34,7 @@ pub struct UpstreamConfig {
 }
 
 impl UpstreamConfig {
-    /// An upstream with defaults: protocol by the instances' metadata, policy Prequal.
+    /// An upstream with defaults: the protocol that the service declares, policy Prequal.
     #[must_use]
     pub fn new(service: &str, listen: ListenAddress) -> UpstreamConfig {
         UpstreamConfig {
@@ -64,9 +64,11 @@ impl UpstreamConfig {
 /// The protocol of a service's instances.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Protocol {
-    /// HTTP/2 when the metadata of every instance contains `protocol=h2` (or `http2`, `grpc`), otherwise HTTP/1.1.
+    /// What the service declares, in the metadata `protocol` of its instances or in `service-defaults`.
     #[default]
     Auto,
+    /// As `Auto`, but HTTP requests are balanced one by one even if the service declares `tcp`.
+    Http,
     /// HTTP/1.1.
     Http1,
     /// HTTP/2 cleartext with prior knowledge.
@@ -80,11 +82,12 @@ impl FromStr for Protocol {
 
     fn from_str(text: &str) -> Result<Protocol, String> {
         match text {
-            "auto" | "http" => Ok(Protocol::Auto),
+            "auto" => Ok(Protocol::Auto),
+            "http" => Ok(Protocol::Http),
             "http1" => Ok(Protocol::Http1),
             "http2" | "h2" | "grpc" => Ok(Protocol::Http2),
             "tcp" => Ok(Protocol::Tcp),
-            other => Err(format!("unknown protocol {other:?}; expected http, http1, http2, grpc or tcp")),
+            other => Err(format!("unknown protocol {other:?}; expected auto, http, http1, http2, grpc or tcp")),
         }
     }
 }

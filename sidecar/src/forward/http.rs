@@ -67,7 +67,8 @@ pub(crate) async fn forward(
     }
     let wanted = headers::strip_request(request.headers_mut()).filter(|_| version == Version::HTTP_11);
     exchange.upgrade = wanted.as_ref().map(|_| hyper::upgrade::on(&mut *request));
-    let (service, to_http2) = local.http(wanted.is_some());
+    let is_grpc = is_grpc(request.headers());
+    let (service, to_http2) = local.http(wanted.is_some(), is_grpc && version == Version::HTTP_2);
     if let Err(text) = target::normalize(&mut request, to_http2) {
         return exchange.refuse(Failure::BadRequest, text);
     }
@@ -85,7 +86,7 @@ pub(crate) async fn forward(
         let parent = HeaderValue::from_bytes(parent).expect("a trace parent is hexadecimal digits and hyphens");
         request.headers_mut().entry(&PARENT).or_insert(parent);
     }
-    if is_grpc(request.headers()) && local.upstream.timeouts.response_header == Timeouts::default().response_header {
+    if is_grpc && local.upstream.timeouts.response_header == Timeouts::default().response_header {
         request.extensions_mut().insert(DefaultResponseTimeout);
     }
     let hash = local.upstream.hash_of(&request, client.address);

@@ -15,7 +15,6 @@ use callboard::balance::PickGuard;
 use callboard::call::{CallError, Deadline, Reason};
 use callboard::endpoint::Outcome;
 use callboard::http::Stream;
-use callboard::mesh::Mesh;
 use futures_util::TryFutureExt;
 use tokio::io::AsyncWriteExt;
 use tokio::sync::Mutex;
@@ -24,10 +23,8 @@ use super::failure::Failure;
 use super::flow::{ESTABLISHED_AFTER, Flow, Side};
 use super::link::Link;
 use super::tunnel;
-use crate::clients::client_io::ClientStream;
 use crate::clients::connection::ConnectionKind;
 use crate::clients::proxy_protocol::{self, Ends};
-use crate::ports::socket::Socket;
 use crate::telemetry::record::{CallOutcome, Ending, Record, Subject};
 use crate::upstreams::upstream::WorkerUpstream;
 use crate::workers::worker::Worker;
@@ -49,27 +46,6 @@ pub(crate) struct Client {
     pub(crate) address: IpAddr,
     /// The calling service, if its certificate was verified.
     pub(crate) caller: Option<Arc<str>>,
-}
-
-impl Client {
-    /// Verifies a caller of the mesh, and that the intentions allow it. A refused caller is disconnected.
-    pub(crate) async fn admit(
-        socket: Socket,
-        ends: Option<Ends>,
-        address: IpAddr,
-        mesh: &Mesh,
-        local: &WorkerUpstream,
-    ) -> io::Result<Client> {
-        // The inbound port is a TCP port.
-        let Socket::Tcp(socket) = socket else { return Err(io::ErrorKind::Unsupported.into()) };
-        let stream = mesh.accept_with_alpn(socket, &[]).await.map_err(|error| {
-            local.counters().failed(Failure::Denied);
-            tracing::warn!(error = &error as &dyn std::error::Error, "refused a caller");
-            io::Error::other(error)
-        })?;
-        let caller = Some(stream.caller().into());
-        Ok(Client { link: Link::accepted(ClientStream::Mesh(stream), Bytes::new()), ends, address, caller })
-    }
 }
 
 /// Serves one raw client connection: connects, then copies until both sides have closed.

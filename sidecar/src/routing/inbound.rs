@@ -12,7 +12,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use callboard::call::Undelivered;
 use callboard::endpoint::Load;
 use callboard::load::{self, BOUND_HEADER, LoadReporter};
-use callboard::mesh::{Caller, Mesh, Refusal};
+use callboard::mesh::{Caller, Mesh, Plaintext, Refusal};
 use callboard::rate_limit::RateLimiter;
 use http::header::RETRY_AFTER;
 use http::{HeaderValue, Request, Response, StatusCode};
@@ -29,7 +29,7 @@ pub(crate) use crate::telemetry::record::INBOUND_PREFIX as PREFIX;
 use crate::telemetry::report::Report;
 use crate::upstreams::directory::Directory;
 use crate::upstreams::upstream::WorkerUpstream;
-use crate::workers::worker::Client;
+use crate::workers::worker::{Client, Worker};
 
 /// One worker's part of the inbound port.
 pub(crate) struct Inbound {
@@ -37,7 +37,7 @@ pub(crate) struct Inbound {
     /// Shared by all workers.
     reporter: LoadReporter,
     requests_max: u32,
-    mesh: Option<Mesh>,
+    mesh: Option<(Mesh, Plaintext)>,
     /// Shared by all workers; none without a registry.
     limiter: Option<RateLimiter>,
 }
@@ -61,7 +61,7 @@ impl Inbound {
         application: Arc<WorkerUpstream>,
         reporter: LoadReporter,
         requests_max: u32,
-        mesh: Option<Mesh>,
+        mesh: Option<(Mesh, Plaintext)>,
         limiter: Option<RateLimiter>,
     ) -> Inbound {
         Inbound { application, reporter, requests_max, mesh, limiter }
@@ -78,11 +78,21 @@ impl Inbound {
     }
 
     /// Verifies a caller, if callers need a certificate. A refused caller is disconnected.
-    pub(crate) async fn admit(&self, socket: Socket) -> io::Result<ClientStream> {
-        let Some(mesh) = &self.mesh else { return Ok(ClientStream::Plain(socket)) };
+    pub(crate) async fn admit(&self, socket: Socket, worker: &Worker) -> io::Result<ClientStream> {
+        let Some((mesh, plaintext)) = &self.mesh else { return Ok(ClientStream::Plain(socket)) };
         // The port is a TCP port.
         let Socket::Tcp(socket) = socket else { return Err(io::ErrorKind::Unsupported.into()) };
-        mesh.authenticate(socket).await.map(ClientStream::Mesh).map_err(|error| {
+        let is_tcp = self.application.upstream.is_tcp();
+        if plaintext.accepts(&socket, !is_tcp).await? {
+            worker.counters.plaintext.fetch_add(is_tcp.into(), Relaxed);
+            return Ok(ClientStream::Plain(Socket::Tcp(socket)));
+        }
+        let denied = |_: &_| self.application.counters().failed(Failure::Denied);
+        let accepted = match is_tcp {
+            true => mesh.accept_with_alpn(socket, &[]).await.inspect_err(denied),
+            false => mesh.authenticate(socket).await,
+        };
+        accepted.map(ClientStream::Mesh).map_err(|error| {
             tracing::warn!(error = &error as &dyn std::error::Error, "refused a caller");
             io::Error::other(error)
         })
@@ -123,9 +133,15 @@ impl Inbound {
     pub(crate) async fn call(
         &self,
         client: &Client,
-        request: Box<Request<RequestBody>>,
+        mut request: Box<Request<RequestBody>>,
         report: &mut Report,
     ) -> Response<ResponseBody> {
+        if let (Some((_, plaintext)), None) = (&self.mesh, &client.caller) {
+            if !plaintext.admit(&mut request) {
+                return self.answer(Failure::Denied, AnswerForm::of(request.headers()), Plaintext::REFUSAL);
+            }
+            client.worker.counters.plaintext.fetch_add((!plaintext.exposes(&request)).into(), Relaxed);
+        }
         if client.worker.application_ending.load(Relaxed) {
             return self.refuse_closing(AnswerForm::of(request.headers()));
         }

@@ -7,6 +7,7 @@
 use std::future::{Future, pending};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use callboard::check::{Context, probe};
@@ -16,7 +17,7 @@ use callboard_proto::CheckStatus;
 use callboard_proto::definition::{CheckDefinition, HttpProbe, Limits, Probe, Thresholds, Tls};
 use tokio::sync::watch;
 
-use crate::config::{Config, ListenAddress, ServiceConfig};
+use crate::config::{Config, ListenAddress, Protocol, ServiceConfig};
 use crate::error::Error;
 
 /// The maximum length of a check's output, in bytes.
@@ -24,14 +25,22 @@ const OUTPUT_MAX: usize = 4_096;
 /// Of the 64 pairs of metadata that a registry takes, this many leave room for those that the sidecar and the SDK add.
 const OWN_META_MAX: usize = 59;
 
-/// The reason why the application is not ready, if any; shared with the admin port.
+/// Whether the application is ready; shared with the admin port.
 #[derive(Clone)]
-pub(crate) struct RegistrationState(watch::Receiver<Option<String>>);
+pub(crate) struct RegistrationState {
+    reason: watch::Receiver<Option<String>>,
+    is_critical: Arc<AtomicBool>,
+}
 
 impl RegistrationState {
-    /// The reason, if there is one.
+    /// The reason why the application is not registered, if there is one.
     pub(crate) fn unready(&self) -> Option<String> {
-        self.0.borrow().clone()
+        self.reason.borrow().clone()
+    }
+
+    /// Whether the status that the registry confirmed last keeps callers away.
+    pub(crate) fn is_critical(&self) -> bool {
+        self.is_critical.load(Relaxed)
     }
 }
 
@@ -52,10 +61,12 @@ pub(crate) struct Continued {
 }
 
 /// The registration of the local application, or its absence.
+#[derive(Default)]
 pub(crate) struct Registration {
     registered: Option<Registered>,
     service: String,
     reason: watch::Sender<Option<String>>,
+    is_critical: Arc<AtomicBool>,
 }
 
 impl Registration {
@@ -68,7 +79,7 @@ impl Registration {
         continued: Option<Continued>,
     ) -> Result<Registration, Error> {
         let (Some(mut config), Some(client)) = (settings.service.clone(), client) else {
-            return Ok(Registration { registered: None, service: String::new(), reason: watch::Sender::new(None) });
+            return Ok(Registration::default());
         };
         let service = config.name.clone();
         // Callers must not see the application as critical until its first check.
@@ -81,17 +92,27 @@ impl Registration {
         if settings.inbound.as_ref().is_some_and(|inbound| inbound.mesh) {
             described = described.connect_native();
         }
+        match settings.inbound.as_ref().map(|inbound| inbound.protocol) {
+            Some(Protocol::Http2) => described = described.default_meta("protocol", "http2"),
+            Some(Protocol::Tcp) => described = described.default_meta("protocol", "tcp"),
+            _ => {}
+        }
         let registered = client
             .register(described)
             .await
             .map_err(|source| Error::Register { service: service.clone(), source: source.into() })?;
         let reason = Some(format!("service {service}: not registered yet"));
-        Ok(Registration { registered: Some(registered), service, reason: watch::Sender::new(reason) })
+        Ok(Registration {
+            registered: Some(registered),
+            service,
+            reason: watch::Sender::new(reason),
+            is_critical: Arc::default(),
+        })
     }
 
     /// The state for the admin port.
     pub(crate) fn state(&self) -> RegistrationState {
-        RegistrationState(self.reason.subscribe())
+        RegistrationState { reason: self.reason.subscribe(), is_critical: Arc::clone(&self.is_critical) }
     }
 
     /// Logs changes of the registration's state. Returns only when the registry refuses the first registration, which a
@@ -100,7 +121,11 @@ impl Registration {
         let Some(registered) = &self.registered else { return pending().await };
         loop {
             let shown = self.reason.borrow().clone();
-            let standing = registered.wait_for(|now| self.unready(now) != shown || is_refused(now)).await;
+            let has_changed = |now: &Standing| {
+                self.is_critical.store(now.status == Some(CheckStatus::Critical), Relaxed);
+                self.unready(now) != shown || is_refused(now)
+            };
+            let standing = registered.wait_for(has_changed).await;
             let reason = self.unready(&standing);
             match &reason {
                 None => tracing::info!(service = self.service, id = registered.id(), "application registered"),
@@ -117,8 +142,13 @@ impl Registration {
 
     fn unready(&self, standing: &Standing) -> Option<String> {
         let why = || standing.error.as_ref().map_or_else(String::new, |error| format!(": {error}"));
+        let is_denied =
+            standing.error.as_ref().is_some_and(|error| error.status() == Some(http::StatusCode::FORBIDDEN));
         match standing.phase {
+            Phase::Registered if is_denied => Some(format!("service {}: heartbeat refused{}", self.service, why())),
             Phase::Registered => None,
+            // Callers keep an instance while the registry is away.
+            Phase::Registering if standing.registrations > 0 => None,
             Phase::Registering => Some(format!("service {}: not registered yet{}", self.service, why())),
             Phase::Refused => Some(format!("service {}: refused{}", self.service, why())),
             Phase::Gone | Phase::Abandoned => Some(format!("service {}: deregistered", self.service)),

@@ -4,7 +4,7 @@
 //! tests.
 
 use std::collections::BTreeMap;
-use std::future::{Future, ready};
+use std::future::Future;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -15,7 +15,7 @@ use std::time::Duration;
 use callboard::config::ClientBuilder;
 use callboard::endpoint::{Ejection, Outliers};
 use callboard::load::{LoadReporter, Responder};
-use callboard::mesh::Mesh;
+use callboard::mesh::{Mesh, Plaintext};
 use futures_util::StreamExt;
 use parking_lot::RwLock;
 use serde::Serialize;
@@ -65,15 +65,15 @@ pub struct Lifecycle {
     pub reloads: mpsc::Receiver<Config>,
     /// Requests to replace this process by a new one of the same binary, which takes over its ports.
     pub replacements: mpsc::Receiver<()>,
-    /// Awaited during the shutdown before the listeners close: ends an application that still calls its upstreams.
-    pub before_close: Pin<Box<dyn Future<Output = ()> + Send>>,
+    /// Ends the application. Awaited in a shutdown after the inbound requests, while the upstreams can still be called.
+    pub before_close: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
 }
 
 impl Lifecycle {
     /// A sidecar that runs with the same settings until `shutdown` resolves.
     pub fn until(shutdown: impl Future<Output = ()> + Send + 'static) -> Lifecycle {
         let ((_, reloads), (_, replacements)) = (mpsc::channel(1), mpsc::channel(1));
-        Lifecycle { shutdown: Box::pin(shutdown), reloads, replacements, before_close: Box::pin(ready(())) }
+        Lifecycle { shutdown: Box::pin(shutdown), reloads, replacements, before_close: None }
     }
 }
 
@@ -223,10 +223,8 @@ impl Server {
             };
             open(outbound, (0..config.threads).map(target), false, &listeners);
         }
-        let responder = open_inbound(&config, &addresses, &directory, mesh.clone(), inbound, &listeners).await?;
-        let inbound_ports = responder
-            .as_ref()
-            .map(|(requests, responder)| InboundPorts { requests: *requests, probes: responder.port() });
+        let inbound = open_inbound(&config, &addresses, &directory, mesh.clone(), inbound, &listeners).await?;
+        let inbound_ports = inbound.as_ref().map(|it| InboundPorts { requests: it.port, probes: it.responder.port() });
         let mut ports = Ports::new(Arc::clone(&directory), listeners, config.timeouts);
         ports.start(&config.upstreams, upstreams)?;
 
@@ -301,7 +299,9 @@ impl Server {
         // The ports close with the workers' handles.
         shared_sockets.clear();
         ports.release_sockets();
-        let mut stop = Stop { phase: &phase, workers: &workers, running, drain: config.timeouts.drain };
+        let (closed, drain) = (inbound.as_ref().map(|it| it.closed.clone()), config.timeouts.drain);
+        let mut stop =
+            Stop { phase: &phase, workers: &workers, running, directory: &directory, inbound: closed, drain };
         match successor.filter(Successor::is_ready) {
             Some(successor) => {
                 admin_task.abort();
@@ -341,18 +341,20 @@ fn admin_listener(bound: Vec<BoundSocket>) -> Result<Listener, Error> {
 }
 
 /// Gives the sockets of a port to the workers, of which each has a target. There may be more sockets than workers.
+/// Returns the token that closes the port.
 fn open(
     bound: Vec<BoundSocket>,
     targets: impl Iterator<Item = ListenerTarget>,
     expects_header: bool,
     workers: &[mpsc::UnboundedSender<OpenListener>],
-) {
-    let targets: Vec<_> = targets.map(Arc::new).collect();
+) -> CancellationToken {
+    let (targets, closed): (Vec<_>, _) = (targets.map(Arc::new).collect(), CancellationToken::new());
     for (bound, (target, worker)) in bound.into_iter().zip(targets.iter().zip(workers).cycle()) {
-        let (target, closed) = (Arc::clone(target), CancellationToken::new());
+        let (target, closed) = (Arc::clone(target), closed.clone());
         // A worker that has ended is noticed by the server.
         let _ = worker.send(OpenListener { bound, target, closed, expects_header });
     }
+    closed
 }
 
 /// Accepts connections in place of another process, once every service is known.
@@ -372,7 +374,13 @@ async fn take_over(
     Ok(Continued { instance })
 }
 
-/// Serves the port in front of the local application, and responds to load probes. Returns the port.
+struct OpenInbound {
+    port: u16,
+    responder: Responder,
+    closed: CancellationToken,
+}
+
+/// Serves the port in front of the local application, and responds to load probes.
 async fn open_inbound(
     config: &Config,
     addresses: &Addresses,
@@ -380,39 +388,38 @@ async fn open_inbound(
     mesh: Option<Mesh>,
     bound: Vec<BoundSocket>,
     workers: &[mpsc::UnboundedSender<OpenListener>],
-) -> Result<Option<(u16, Responder)>, Error> {
+) -> Result<Option<OpenInbound>, Error> {
     let address = addresses.inbound.as_ref().and_then(ListenAddress::tcp);
     let (Some(inbound), Some(service), Some(address)) = (&config.inbound, &config.service, address) else {
         return Ok(None);
     };
-    let mesh = mesh.filter(|_| inbound.mesh);
-    if let Some(mesh) = &mesh {
-        mesh.intentions().await.map_err(Error::Mesh)?;
-    }
+    let mesh = match (mesh.filter(|_| inbound.mesh), directory.client(None).map_err(Error::Client)?) {
+        (Some(mesh), Some(client)) => {
+            mesh.intentions().await.map_err(Error::Mesh)?;
+            Some((mesh, Plaintext::new(client.declarations(), &service.name, &inbound.expose).await))
+        }
+        _ => None,
+    };
     let reporter = LoadReporter::new();
     let limiter = rate_limiter(directory, service).map_err(Error::Client)?;
     let locals = directory.application(service, inbound).map_err(Error::Client)?;
-    let target = |local| match inbound.protocol {
-        Protocol::Tcp => match &mesh {
-            Some(mesh) => ListenerTarget::MeshTcp(local, mesh.clone()),
-            None => ListenerTarget::Upstream(Arc::new(RwLock::new(local))),
-        },
-        _ => ListenerTarget::Inbound(Inbound::new(
+    let target = |local| {
+        ListenerTarget::Inbound(Inbound::new(
             local,
             reporter.clone(),
             inbound.requests_max,
             mesh.clone(),
             limiter.clone(),
-        )),
+        ))
     };
-    open(bound, locals.into_iter().map(target), inbound.accept_proxy_protocol, workers);
+    let closed = open(bound, locals.into_iter().map(target), inbound.accept_proxy_protocol, workers);
     let probed = SocketAddr::new(address.ip(), 0);
     let responder = Responder::bind(reporter, probed).await.map_err(|source| Error::Listen {
         what: "load probes".to_owned(),
         address: probed.to_string(),
         source,
     })?;
-    Ok(Some((address.port(), responder)))
+    Ok(Some(OpenInbound { port: address.port(), responder, closed }))
 }
 
 /// Applies all new settings that need no restart, or none of them.
@@ -462,6 +469,9 @@ fn client_builder(config: &Config) -> ClientBuilder {
     });
     if let Some(token) = &control.token {
         builder = builder.token(token);
+    }
+    if let Some(path) = &control.token_file {
+        builder = builder.token_file(path);
     }
     if let Some(service) = &config.service {
         builder = builder.caller(&service.name);

@@ -1,35 +1,41 @@
 //! Ends the workers without losing requests: in a shutdown, or when another process has taken the ports.
 //!
 //! The order of a shutdown: `/ready` reports it, the local application becomes critical in the registry, and responses
-//! ask their clients to close the connection; after the settle time the application ends, if the sidecar has started
-//! it; the listeners close; requests in flight finish, up to a time limit; the application is deregistered. Used by
-//! `server`.
+//! ask their clients to close the connection; after the settle time the inbound port closes and its requests finish; the
+//! application ends, if the sidecar has started it; the other ports close and their requests finish; the application is
+//! deregistered. Used by `server`.
 
 use std::future::Future;
-use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use futures_util::StreamExt;
-use futures_util::future::poll_immediate;
 use sd_notify::NotifyState;
 use tokio::sync::watch;
+use tokio::time::{Instant, timeout_at};
+use tokio_util::sync::CancellationToken;
 
 use super::registration::Registration;
 use crate::clients::connection::ShutdownSignal;
 use crate::ports::handover::Successor;
+use crate::upstreams::directory::Directory;
 use crate::workers::threads::RunningWorkers;
 use crate::workers::worker::{ShutdownPhase, Worker};
 
 /// How long a worker may take to end after its connections were aborted.
 const ABORT_MAX: Duration = Duration::from_secs(5);
+/// How often the requests in flight at the application are counted.
+const POLL: Duration = Duration::from_millis(20);
 
 /// The workers to end.
 pub(crate) struct Stop<'a> {
     pub(crate) phase: &'a watch::Sender<ShutdownPhase>,
     pub(crate) workers: &'a [Arc<Worker>],
     pub(crate) running: RunningWorkers,
+    pub(crate) directory: &'a Directory,
+    /// Closes the inbound port, if there is one.
+    pub(crate) inbound: Option<CancellationToken>,
     /// How long requests in flight may take to finish.
     pub(crate) drain: Duration,
 }
@@ -40,24 +46,51 @@ impl Stop<'_> {
         &mut self,
         settle: Duration,
         registration: Registration,
-        before_close: impl Future<Output = ()>,
+        end_application: Option<impl Future<Output = ()>>,
     ) {
         self.phase.send_replace(ShutdownPhase::Draining);
         // `finish` enforces its own time limits; this one only has to be longer.
-        let grace = self.drain * 2 + ABORT_MAX * 2;
+        let grace = self.drain + ABORT_MAX * 2;
         let finish = async {
-            let mut before_close = pin!(before_close);
-            // An application that the sidecar does not end is served for as long as requests arrive.
-            if poll_immediate(&mut before_close).await.is_none() {
-                self.workers.iter().for_each(|worker| worker.application_ending.store(true, Relaxed));
-                if tokio::time::timeout(self.drain, before_close).await.is_err() {
-                    tracing::warn!(after = ?self.drain, "drain time exceeded by the application; closing without it");
-                }
+            let deadline = Instant::now() + self.drain;
+            // A stream that never ends must leave the application some time for its own shutdown.
+            let reserve = if end_application.is_some() { self.drain / 6 } else { Duration::ZERO };
+            if timeout_at(deadline - reserve, self.finish_inbound()).await.is_err() {
+                let in_flight = self.directory.inbound_in_flight();
+                tracing::warn!(in_flight, "inbound requests did not finish in time; continuing the shutdown");
+                self.refuse_inbound();
+            }
+            if let Some(ended) = end_application
+                && timeout_at(deadline, ended).await.is_err()
+            {
+                tracing::warn!(after = ?self.drain, "drain time exceeded by the application; killing it");
             }
             self.phase.send_replace(ShutdownPhase::Closing);
-            self.finish().await;
+            self.finish(deadline).await;
         };
         registration.leave(settle, grace, finish).await;
+    }
+
+    /// Closes the inbound port, and waits for its requests. Open connections are served until none has a request.
+    async fn finish_inbound(&mut self) {
+        let Some(port) = &self.inbound else { return };
+        port.cancel();
+        self.workers.iter().for_each(|worker| worker.connections.finish_http2());
+        self.inbound_idle().await;
+        self.refuse_inbound();
+        // Another thread may have admitted a request meanwhile.
+        self.inbound_idle().await;
+    }
+
+    async fn inbound_idle(&mut self) {
+        tokio::time::sleep(POLL).await;
+        while self.directory.inbound_in_flight() > 0 {
+            tokio::time::sleep(POLL).await;
+        }
+    }
+
+    fn refuse_inbound(&self) {
+        self.workers.iter().for_each(|worker| worker.application_ending.store(true, Relaxed));
     }
 
     /// Leaves new connections to another process. The open ones end when their clients close them or have a response,
@@ -93,12 +126,12 @@ impl Stop<'_> {
         for worker in self.workers {
             worker.connections.send(ShutdownSignal::Finish);
         }
-        self.finish().await;
+        self.finish(Instant::now() + self.drain).await;
     }
 
     /// Waits for the requests in flight, and aborts those that take too long.
-    async fn finish(&mut self) {
-        if tokio::time::timeout(self.drain, ended(&mut self.running)).await.is_err() {
+    async fn finish(&mut self, deadline: Instant) {
+        if timeout_at(deadline, ended(&mut self.running)).await.is_err() {
             tracing::warn!(after = ?self.drain, "drain time exceeded; aborting requests in flight");
             self.phase.send_replace(ShutdownPhase::Aborting);
             if tokio::time::timeout(ABORT_MAX, ended(&mut self.running)).await.is_err() {

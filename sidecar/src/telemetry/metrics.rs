@@ -79,6 +79,8 @@ pub(crate) struct WorkerCounters {
     pub(crate) open: AtomicU64,
     /// Failed accept calls.
     pub(crate) accept_errors: AtomicU64,
+    /// Requests and TCP connections that only permissive mode has admitted.
+    pub(crate) plaintext: AtomicU64,
     /// Requests refused before an upstream was selected.
     pub(super) failures: [AtomicU64; Failure::ALL.len()],
 }

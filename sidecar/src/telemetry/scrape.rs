@@ -67,6 +67,8 @@ impl Scrape {
             .single(total(&|worker| &worker.accepted))?;
         self.family(page, "callboard_sidecar_accept_errors_total", "Failed accept calls.")?
             .single(total(&|worker| &worker.accept_errors))?;
+        let help = "Requests and TCP connections without a certificate that only permissive mode has admitted.";
+        self.family(page, "callboard_sidecar_plaintext_total", help)?.single(total(&|worker| &worker.plaintext))?;
         let help = "Requests refused because they named no available service.";
         let mut unrouted = self.family(page, "callboard_sidecar_unrouted_total", help)?;
         for failure in [Failure::BadRequest, Failure::NoRoute, Failure::TooManyServices] {

@@ -186,10 +186,17 @@ impl Directory {
         let snapshot = Snapshot::empty_with(&label, ejection, Clock::process()).next([endpoint], 1);
         let balancer = Balancer::new(settings.balancing(None), Arc::new(snapshot));
         let make = |settings, budget| Ok(HttpService::with(balancer.clone(), settings, budget));
-        let upstream = Upstream::new(label, watch, settings, self.open.lock().timeouts, self.workers, &make)?;
+        let (declarations, timeouts) =
+            (self.client(None)?.as_ref().map(Client::declarations), self.open.lock().timeouts);
+        let upstream = Upstream::new(label, watch, declarations, settings, timeouts, self.workers, &make)?;
         let upstream = Arc::new(upstream.into_application());
         *self.application.lock() = Some(Arc::clone(&upstream));
         Ok(upstream.parts())
+    }
+
+    /// Returns the number of requests and connections that the inbound port has open at the application.
+    pub(crate) fn inbound_in_flight(&self) -> u64 {
+        self.application.lock().as_ref().map_or(0, |application| application.in_flight())
     }
 
     /// Returns one worker's part of the upstream for a route, and opens the upstream if needed.
@@ -220,7 +227,8 @@ impl Directory {
     ) -> Result<Parts, SdkError> {
         let only = selection.condition(service).map_err(|reason| SdkError::Config { setting: "filter", reason })?;
         let (balancing, service) = (settings.balancing(only), service.to_ascii_lowercase());
-        let tls = match (settings.calls.mesh, self.mesh.get()) {
+        let in_mesh = settings.calls.mesh;
+        let tls = match (in_mesh == Some(true), self.mesh.get()) {
             (false, _) => None,
             (true, Some(mesh)) => Some(mesh.calls_to(&service)?),
             (true, None) => {
@@ -249,10 +257,15 @@ impl Directory {
             (Some(client), Some(tls)) => {
                 client.http_with(service, balancing.clone(), settings.tls(tls.clone()), budget)
             }
+            (Some(client), None) if in_mesh == Some(false) => {
+                Ok(HttpService::with(client.plaintext_balancer(service, balancing.clone())?, settings, budget))
+            }
             (Some(client), None) => client.http_with(service, balancing.clone(), settings, budget),
             (None, _) => Ok(HttpService::with(watch.balancer(balancing.clone()), settings, budget)),
         };
-        let upstream = Arc::new(Upstream::new(label, watch.clone(), settings, timeouts, self.workers, &make)?);
+        let declarations = client.as_ref().map(Client::declarations);
+        let upstream =
+            Arc::new(Upstream::new(label, watch.clone(), declarations, settings, timeouts, self.workers, &make)?);
         if let Some(client) = &client {
             client.summarize(service, Arc::downgrade(&upstream) as _);
             // From here on the service is watched as long as the upstream exists, not as long as the client.

@@ -5,12 +5,14 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use callboard::call::TargetView;
+use callboard::call::{Declarations, TargetView};
 use callboard::catalog::{Member, Snapshot};
 use callboard::endpoint::Health;
 use serde::Serialize;
 
+use crate::config::Protocol;
 use crate::telemetry::metrics::InstanceView;
+use crate::telemetry::record::INBOUND_PREFIX;
 
 /// The targets of an upstream, each with its snapshot.
 pub(crate) struct Targets {
@@ -77,11 +79,18 @@ impl Targets {
         self.is_known && !self.all.iter().any(has_it)
     }
 
-    /// Returns whether every instance declares HTTP/2. An instance that does not could not read the request.
-    pub(super) fn speak_http2(&self) -> bool {
-        let says = |value: &String| matches!(value.as_str(), "h2" | "http2" | "h2c" | "grpc");
-        let mut members = self.active().peekable();
-        members.peek().is_some() && members.all(|member| member.endpoint().meta().get("protocol").is_some_and(says))
+    /// Returns the protocol that every instance declares, by its metadata or else by its service; otherwise HTTP/1.1.
+    pub(super) fn protocol(&self, declarations: Option<&Declarations>) -> Protocol {
+        let mut declared = self.members().filter(|(view, ..)| view.is_active).map(|(view, _, member)| {
+            let service = view.service.strip_prefix(INBOUND_PREFIX).unwrap_or(&view.service);
+            let own = member.endpoint().meta().get("protocol").cloned();
+            match own.or_else(|| declarations?.protocol(service)).as_deref() {
+                Some("h2" | "http2" | "h2c" | "grpc") => Protocol::Http2,
+                Some("tcp") => Protocol::Tcp,
+                _ => Protocol::Http1,
+            }
+        });
+        declared.next().filter(|first| declared.all(|other| other == *first)).unwrap_or(Protocol::Http1)
     }
 
     /// Describes every target.

@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use callboard::balance::{self, BalancerSettings, EndpointFilter, PickRequest, SlowStart, hash};
 use callboard::call::{
-    BreakerSettings, CallTotals, HedgeSettings, HttpService, HttpSettings, LimitSettings, ResponseBody, RetryBudget,
-    RetryPolicy, RulesState,
+    BreakerSettings, CallTotals, Declarations, HedgeSettings, HttpService, HttpSettings, LimitSettings, ResponseBody,
+    RetryBudget, RetryPolicy, RulesState,
 };
 use callboard::catalog::Member;
 use callboard::connect::Connector;
@@ -20,7 +20,7 @@ use callboard::http::{PoolSettings, Protocol as PoolProtocol};
 use callboard::watch::Watch;
 use callboard_proto::api::traffic::Durations;
 use http::Request;
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 
 use super::targets::Targets;
 use crate::config::{CallConfig, Hash, HashBy, Policy, Protocol, ProxyProtocol, Timeouts};
@@ -112,6 +112,8 @@ pub(crate) struct Upstream {
     settings: Settings,
     /// Keeps the service watched.
     watch: Watch,
+    /// None without a registry.
+    declarations: Option<Declarations>,
     counters: Arc<[Counters]>,
     /// For each worker, the clients for HTTP/1.1 and HTTP/2. There is at least one worker.
     services: Vec<[HttpService<RequestBody>; 2]>,
@@ -124,6 +126,7 @@ impl Upstream {
     pub(crate) fn new(
         label: String,
         watch: Watch,
+        declarations: Option<Declarations>,
         settings: Settings,
         timeouts: Timeouts,
         workers: usize,
@@ -150,6 +153,7 @@ impl Upstream {
             is_application: false,
             settings,
             watch,
+            declarations,
             counters: services.iter().map(|_| Counters::default()).collect(),
             services,
             used: AtomicU64::new(0),
@@ -163,9 +167,8 @@ impl Upstream {
             upstream: Arc::clone(self),
             worker,
             port: OnceLock::new(),
-            targets_seen: AtomicU64::new(u64::MAX),
-            is_http2: AtomicBool::new(false),
-            knows_protocol: AtomicBool::new(self.settings.protocol != Protocol::Auto),
+            declared: Mutex::new((u64::MAX, Protocol::Http1)),
+            knows_protocol: AtomicBool::new(!self.detects_tcp()),
         };
         (0..self.services.len()).map(part).map(Arc::new).collect()
     }
@@ -187,7 +190,7 @@ impl Upstream {
 
     /// Returns whether a client that does not speak HTTP is connected to an instance as it is.
     pub(crate) fn detects_tcp(&self) -> bool {
-        self.settings.protocol == Protocol::Auto
+        matches!(self.settings.protocol, Protocol::Auto | Protocol::Http)
     }
 
     /// The header that begins raw connections to instances.
@@ -199,6 +202,11 @@ impl Upstream {
     pub(crate) fn targets(&self) -> Targets {
         let service = &self.services[0][0];
         Targets::new(!matches!(service.rules(), Some(RulesState::Unknown)), service.targets())
+    }
+
+    /// Returns the number of requests and connections that its instances are serving.
+    pub(crate) fn in_flight(&self) -> u64 {
+        self.targets().members().map(|(.., member)| member.stats().in_flight()).sum()
     }
 
     /// The reason why this upstream is not ready, if it is not.
@@ -231,7 +239,11 @@ impl Upstream {
             ejections: targets.snapshots().map(|snapshot| snapshot.ejections().ejections()).sum(),
             instances,
             calls: calls.iter().map(|calls| calls.counts()).collect(),
-            age: self.watch.age().unwrap_or_else(|| self.connector.balancer().age()),
+            age: match self.is_application {
+                // Its address comes from the settings.
+                true => Duration::ZERO,
+                false => self.watch.age().unwrap_or_else(|| self.connector.balancer().age()),
+            },
         }
     }
 
@@ -321,9 +333,8 @@ pub(crate) struct WorkerUpstream {
     worker: usize,
     /// The target of its port, which a reload may replace.
     port: OnceLock<Weak<RwLock<Arc<WorkerUpstream>>>>,
-    /// A hash of the targets that `is_http2` was derived from.
-    targets_seen: AtomicU64,
-    is_http2: AtomicBool,
+    /// A hash of the targets and declarations, and the protocol that was derived from them.
+    declared: Mutex<(u64, Protocol)>,
     /// Whether the protocol is set, or the instances that decide it are known.
     knows_protocol: AtomicBool,
 }
@@ -373,30 +384,37 @@ impl WorkerUpstream {
 
     /// The service to send a request with, and whether it speaks HTTP/2.
     #[inline]
-    pub(crate) fn http(&self, upgrades: bool) -> (&HttpService<RequestBody>, bool) {
+    pub(crate) fn http(&self, upgrades: bool, is_grpc: bool) -> (&HttpService<RequestBody>, bool) {
         let is_http2 = match self.upstream.settings.protocol {
             Protocol::Http2 => true,
             // An upgrade needs HTTP/1.1; an instance with HTTP/2 only will refuse it.
             Protocol::Http1 | Protocol::Tcp => false,
-            Protocol::Auto => !upgrades && self.prefers_http2(),
+            Protocol::Auto | Protocol::Http => is_grpc || (!upgrades && self.declared() == Protocol::Http2),
         };
         (&self.upstream.services[self.worker][usize::from(is_http2)], is_http2)
     }
 
-    /// Whether the instances' metadata selects HTTP/2; recomputed when the targets or their snapshots have changed.
-    fn prefers_http2(&self) -> bool {
-        let mut seen = 0;
+    /// Returns whether connections are forwarded as they are, by the settings or by the service's declaration.
+    pub(crate) fn is_tcp(&self) -> bool {
+        self.upstream.is_tcp()
+            || (self.upstream.settings.protocol == Protocol::Auto && self.declared() == Protocol::Tcp)
+    }
+
+    /// The protocol that the service declares; recomputed when the declarations, the targets or their snapshots change.
+    fn declared(&self) -> Protocol {
+        let declarations = self.upstream.declarations.as_ref();
+        let mut seen = declarations.map_or(0, Declarations::version) << 32;
         self.upstream.services[self.worker][0].visit_active(|balancer| {
             let (snapshot, only) = (balancer.snapshot(), balancer.settings().only.as_ref());
             let selection = only.map_or(0, |only| hash::key(only.name().as_bytes()));
             let target = hash::key(snapshot.service().as_bytes()) ^ selection ^ snapshot.generation();
             seen = hash::key(&u64::to_le_bytes(seen ^ target));
         });
-        if self.targets_seen.load(Relaxed) != seen {
-            self.is_http2.store(self.upstream.targets().speak_http2(), Relaxed);
-            self.targets_seen.store(seen, Relaxed);
+        let mut declared = self.declared.lock();
+        if declared.0 != seen {
+            *declared = (seen, self.upstream.targets().protocol(declarations));
         }
-        self.is_http2.load(Relaxed)
+        declared.1
     }
 
     /// Closes unused HTTP connections to removed instances.

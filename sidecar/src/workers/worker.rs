@@ -46,7 +46,7 @@ pub(crate) struct Worker {
     pub(crate) permits: Arc<Semaphore>,
     /// Whether responses ask their clients to close the connection.
     pub(crate) draining: AtomicBool,
-    /// Whether the sidecar has told the application to end, so that the inbound port delivers no further requests.
+    /// Whether the inbound port delivers no further requests, because the application or its upstreams are about to end.
     pub(crate) application_ending: AtomicBool,
     /// Whether another process accepts the connections.
     pub(crate) replaced: AtomicBool,

@@ -212,16 +212,26 @@ async fn nothing_is_delivered_to_an_application_that_was_told_to_end() {
     let source = Source::Fixed(Catalog::default());
     let server = Server::bind_with(inbound_config(application.address, ""), source).await.unwrap();
     let closing = server.addresses().inbound.as_ref().unwrap().tcp().unwrap();
-    let (ended, end_of_application) = oneshot::channel();
-    let before_close = Box::pin(async { end_of_application.await.unwrap() });
-    let running = tokio::spawn(server.run_with(Lifecycle { before_close, ..Lifecycle::until(async {}) }));
-    crate::common::until(async || ask(closing, POST).await.0.contains("callboard-undelivered: closing")).await;
-    let (before, other) = (application.requests(), Instance::http1(echo).await);
+    let [(stop, shutdown), (tell, told), (ended, end_of_application)] = [(); 3].map(|()| oneshot::channel());
+    let before_close = Box::pin(async {
+        tell.send(()).unwrap();
+        end_of_application.await.unwrap();
+    });
+    let lifecycle = Lifecycle::until(async { shutdown.await.unwrap() });
+    let running = tokio::spawn(server.run_with(Lifecycle { before_close: Some(before_close), ..lifecycle }));
+    let other = Instance::http1(echo).await;
     let caller = caller(&[closing, other.address], |_| {}).await;
-    for _ in 0..2 {
-        assert_eq!(ask(caller.port("web"), POST).await.1, "pay");
-    }
-    assert_eq!((application.requests(), other.requests()), (before, 2));
+    let call_both = async || {
+        for _ in 0..2 {
+            assert_eq!(ask(caller.port("web"), POST).await.1, "pay");
+        }
+    };
+    // The caller keeps its connection to the inbound port.
+    call_both().await;
+    stop.send(()).unwrap();
+    told.await.unwrap();
+    call_both().await;
+    assert_eq!((application.requests(), other.requests()), (1, 3));
     ended.send(()).unwrap();
     running.await.unwrap().unwrap();
     end([caller]).await;

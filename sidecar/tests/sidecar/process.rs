@@ -146,6 +146,30 @@ async fn an_application_is_started_and_ended_with_its_exit_code() {
 }
 
 #[tokio::test]
+async fn the_children_of_an_application_end_with_the_sidecar_even_if_it_is_killed() {
+    use rustix::process::Signal;
+    let control = control(unused_address()).await;
+    for signal in [Signal::TERM, Signal::KILL] {
+        let folder = tempfile::tempdir().unwrap();
+        let pipe = folder.path().join("pipe");
+        assert!(Command::new("mkfifo").arg(&pipe).status().await.unwrap().success());
+        let script = format!("sleep 120 > {}; true", pipe.display());
+        let program = start(&control, &["run", "--outbound", "0", "--", "sh", "-c", &script]).await;
+        let mut pipe = tokio::task::spawn_blocking(|| std::fs::File::open(pipe)).await.unwrap().unwrap();
+        // The admin port responds only after the application has been started completely.
+        assert_eq!(
+            callboard_tests::http::Http::new(program.addresses["admin"].as_str().unwrap().parse().unwrap())
+                .get("/live")
+                .status,
+            200
+        );
+        program.process.signal(signal);
+        let closed = tokio::task::spawn_blocking(move || std::io::copy(&mut pipe, &mut std::io::sink()));
+        tokio::time::timeout(Duration::from_secs(25), closed).await.expect("the child ends").unwrap().unwrap();
+    }
+}
+
+#[tokio::test]
 async fn the_schema_describes_the_settings() {
     let output = Command::new(env!("CARGO_BIN_EXE_callboard-sidecar")).arg("schema").output().await.unwrap();
     let schema: Value = serde_json::from_slice(&output.stdout).unwrap();

@@ -85,3 +85,22 @@ async fn a_grpc_server_registers_and_finishes_its_streams_before_it_leaves() {
     let drained = draining.await.unwrap();
     assert!(drained.finished && drained.deregistered && !registry.has(&id), "{drained:?}");
 }
+
+#[tokio::test]
+async fn a_drain_waits_for_a_slow_reader_but_not_for_a_silent_connection() {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    const LENGTH: usize = 32 << 20;
+    let registry = Registry::start();
+    let routes = Routes::from(Router::new().route("/", get(async || vec![0_u8; LENGTH])));
+    let serve = callboard::tonic::serve_with(listener().await, routes, Server::builder().accept_http1(true));
+    let serving = start(&registry.client().unwrap(), "files", serve).await;
+    let mut silent = TcpStream::connect(serving.address()).await.unwrap();
+    silent.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await.unwrap();
+    let mut slow = TcpStream::connect(serving.address()).await.unwrap();
+    slow.write_all(b"GET / HTTP/1.1\r\nHost: files\r\n\r\n").await.unwrap();
+    slow.read_u8().await.unwrap();
+    let mut drain = tokio::spawn(serving.drain());
+    assert!(tokio::time::timeout(Duration::from_secs(3), &mut drain).await.is_err(), "the response is not sent yet");
+    assert!(slow.read_to_end(&mut Vec::new()).await.unwrap() > LENGTH);
+    assert!(drain.await.unwrap().finished);
+}

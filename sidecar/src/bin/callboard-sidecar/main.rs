@@ -5,13 +5,13 @@
 //! as it does.
 
 mod application;
+mod process_group;
 mod reload;
 
 use std::ffi::OsString;
-use std::future::{Future, pending, ready};
+use std::future::pending;
 use std::io::Write;
 use std::path::PathBuf;
-use std::pin::Pin;
 use std::process::ExitCode;
 use std::sync::Arc;
 
@@ -82,8 +82,8 @@ enum Command {
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    if let Some(failed) = callboard::check::open_files::launch() {
-        return failed;
+    if let Some(code) = callboard::check::open_files::launch().or_else(process_group::run_watchdog) {
+        return code;
     }
     let arguments = Arguments::parse_from(with_two_dashes(std::env::args_os().collect()));
     let result = start_log().and_then(|()| match arguments.command {
@@ -194,11 +194,7 @@ fn start(flags: Flags, command: &[String], forwarded: &[OwnSignal]) -> anyhow::R
             let _ = drain.send(());
             interrupt.recv().await;
         };
-        let app = application.clone();
-        let before_close: Pin<Box<dyn Future<Output = ()> + Send>> = match app {
-            None => Box::pin(ready(())),
-            Some(app) => Box::pin(async move { app.terminate().await }),
-        };
+        let before_close = application.clone().map(|app| Box::pin(async move { app.terminate().await }) as _);
         let shutdown = Box::pin(async move {
             // A closed channel is a shutdown as well.
             let _ = told.await;

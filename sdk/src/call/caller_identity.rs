@@ -1,0 +1,39 @@
+//! The certificate with which calls follow an instance into the mesh, if their settings say nothing about TLS.
+//!
+//! The client obtains it when it first sees such an instance. A caller without one connects in plaintext, which a service
+//! accepts only in permissive mode.
+
+use std::sync::{Arc, OnceLock};
+
+use tokio::sync::Notify;
+use tokio_util::sync::CancellationToken;
+
+use crate::endpoint::Endpoint;
+use crate::net::Dialer;
+
+/// The identity of a client in the mesh.
+#[derive(Default)]
+pub(crate) struct CallerIdentity {
+    /// The calling service.
+    pub(crate) name: Arc<OnceLock<String>>,
+    pub(crate) dialer: OnceLock<Dialer>,
+    /// Asks for an attempt to obtain the certificate.
+    pub(crate) needed: Arc<Notify>,
+    /// Cancelled after the first attempt. Calls wait for no later one.
+    pub(crate) tried: CancellationToken,
+}
+
+impl CallerIdentity {
+    /// Returns the dialer for an endpoint and the service in its certificate; none if it is called in plaintext.
+    pub(super) async fn dialer_for<'a>(
+        identity: Option<&'a Self>,
+        endpoint: &'a Endpoint,
+    ) -> Option<(&'a Dialer, &'a str)> {
+        let (identity, service) = (identity?, endpoint.mesh_service.as_deref()?);
+        if identity.dialer.get().is_none() && identity.name.get().is_some() {
+            identity.needed.notify_one();
+            Box::pin(identity.tried.cancelled()).await;
+        }
+        Some((identity.dialer.get()?, service))
+    }
+}

@@ -1,0 +1,65 @@
+//! Decides what a port of the mesh serves to callers without a certificate: everything while its service is in permissive
+//! mode, and otherwise only its exposed paths.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use http::{Method, Request};
+use tokio::net::TcpStream;
+
+use super::prepare::remove_caller;
+use crate::call::Declarations;
+
+/// The first byte of a TLS connection (RFC 8446 section 5.1).
+const HANDSHAKE_RECORD: u8 = 22;
+/// How long a TCP caller may be silent before it counts as one that waits for the server's greeting.
+const GREETING_AFTER: Duration = Duration::from_secs(1);
+
+/// The rules for plaintext at one port.
+#[derive(Debug, Clone)]
+pub struct Plaintext {
+    declarations: Declarations,
+    service: Arc<str>,
+    exposed: Arc<[String]>,
+}
+
+impl Plaintext {
+    /// The text for a caller whose request is refused.
+    pub const REFUSAL: &str = "this service accepts only mutual TLS; the caller needs a service name and a certificate";
+
+    /// Waits until the mode of the service is known.
+    pub async fn new(declarations: Declarations, service: &str, exposed: &[String]) -> Self {
+        declarations.known().await;
+        Self { declarations, service: service.into(), exposed: exposed.into() }
+    }
+
+    /// Returns whether a new connection is served in plaintext. Otherwise the TLS handshake decides about it.
+    ///
+    /// # Errors
+    /// When the connection breaks.
+    pub async fn accepts(&self, stream: &TcpStream, is_http: bool) -> io::Result<bool> {
+        if !self.declarations.is_permissive(&self.service) && (!is_http || self.exposed.is_empty()) {
+            return Ok(false);
+        }
+        let patience = if is_http { super::accept::HANDSHAKE_MAX } else { GREETING_AFTER };
+        let mut first = [0];
+        match tokio::time::timeout(patience, stream.peek(&mut first)).await {
+            Ok(peeked) => peeked.map(|_| first != [HANDSHAKE_RECORD]),
+            Err(_) => Ok(true),
+        }
+    }
+
+    /// Returns whether a request is one for an exposed path.
+    pub fn exposes<B>(&self, request: &Request<B>) -> bool {
+        matches!(*request.method(), Method::GET | Method::HEAD)
+            && !request.headers().contains_key(http::header::UPGRADE)
+            && self.exposed.iter().any(|path| path == request.uri().path())
+    }
+
+    /// Returns whether a plaintext request is served, and removes any claim to be a caller of the mesh from it.
+    pub fn admit<B>(&self, request: &mut Request<B>) -> bool {
+        remove_caller(request.headers_mut());
+        self.exposes(request) || self.declarations.is_permissive(&self.service)
+    }
+}
