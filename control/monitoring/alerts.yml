@@ -1,6 +1,16 @@
 groups:
   - name: callboard
     rules:
+      - alert: CallboardProblem
+        expr: max by (kind, severity) (callboard_problems{severity="critical"}) > 0
+        for: 1m
+        annotations: &problem
+          summary: "The cluster has a problem of the kind {{ $labels.kind }}."
+          action: "callboard doctor and the console's overview have its cause and the next step."
+      - alert: CallboardWarning
+        expr: max by (kind, severity) (callboard_problems{severity="warning", kind!~"maintenance|server_behind"}) > 0
+        for: 15m
+        annotations: *problem
       - alert: CallboardNodeDown
         expr: up{job="callboard"} == 0
         for: 1m
@@ -16,6 +26,7 @@ groups:
           summary: "The client agent {{ $labels.node }} does not respond."
           action: "Start it. If its host is gone for good: callboard force-leave {{ $labels.node }}"
       - alert: CallboardNoLeader
+        # One server that is cut off reports the problem "leader" too, although the others have one.
         expr: max(callboard_raft_is_leader) == 0
         for: 15s
         labels: {severity: critical}
@@ -23,14 +34,14 @@ groups:
           summary: "No control node leads: registrations, locks and writes of keys fail. Reads and calls go on."
           action: "The log of each server names the missing ones; start them. For a lost majority, see cluster.md."
       - alert: CallboardServerBehind
-        expr: scalar(max(callboard_raft_commit_index)) - callboard_raft_applied_index{job!="callboard-agents"} > 5000
+        expr: max(callboard_problems{kind="server_behind"}) > 0
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} is {{ $value }} log entries behind the leader."
-          action: "Look at its disk and its network. It cannot replace another server now."
+          summary: "A server does not keep up with the leader."
+          action: "callboard status names it. Look at its disk and its network. It cannot replace another server now."
       - alert: CallboardRequestsFail
-        expr: sum by (instance) (rate(callboard_http_requests_total{code="5xx"}[5m])) > 0.1
+        expr: sum by (instance) (rate(callboard_http_requests_total{code="5xx", route!="/v1/status/ready"}[5m])) > 0.1
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -60,7 +71,8 @@ groups:
           summary: "{{ $value | humanizePercentage }} of the calls to {{ $labels.service }} fail."
           action: "The label reason of callboard_client_failures_total (sidecar) or callboard_client_calls_failed_total (SDK)."
       - alert: CatalogOutdated
-        expr: callboard_client_snapshot_age_seconds > 300
+        # Sidecars of earlier releases report an age for their own application.
+        expr: callboard_client_snapshot_age_seconds{service!~"inbound:.*"} > 300
         for: 1m
         labels: {severity: warning}
         annotations:

@@ -57,7 +57,7 @@ fn doctor_warns_of_an_old_snapshot_at_any_node() {
     others.iter().for_each(|other| until_printed(other, "doctor", &["the last snapshot on s1 is"]));
     assert_eq!(next(&server, &[]), file, "a restart saves no further snapshot");
     std::fs::File::open(&file).unwrap().set_modified(SystemTime::now() - Duration::from_secs(3 * 3600)).unwrap();
-    others.iter().for_each(|other| until_printed(other, "doctor", &["warn the last snapshot on s1 is 3h"]));
+    others.iter().for_each(|other| until_printed(other, "doctor", &["warn snapshots: the last snapshot on s1 is 3h"]));
 }
 
 #[test]

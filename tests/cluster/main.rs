@@ -41,6 +41,7 @@ mod membership;
 mod node_port;
 mod open_files;
 mod owners;
+mod planned_changes;
 mod readable_secrets;
 mod readiness;
 mod size;

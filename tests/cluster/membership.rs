@@ -191,12 +191,14 @@ fn autopilot_settings_apply_to_all_servers_as_soon_as_they_change() {
     // tolerance is 0.
     wait::until_true("a failure tolerance of one", LONG, || tolerance(&three) == Some(1));
 
-    // A failed server remains a voter until an operator removes it.
+    // A failed server remains a voter until cleanup is on and another one replaces it.
     three.process.kill();
     wait::until_true("the failure to be reported", LONG, || health_counts(&two) == Some((429, 3, 3, 2)));
     config["CleanupDeadServers"] = true.into();
     assert_eq!(two.put(path, config.to_string().as_bytes()), true);
-    wait::until_true("the server to be removed", LONG, || health_counts(&one) == Some((200, 2, 2, 2)));
+    let four = Member::start("node4", dir.path(), &["-server"]);
+    four.join(&one);
+    wait::until_true("the server to be replaced", LONG, || health_counts(&one) == Some((200, 3, 3, 3)));
 }
 
 #[test]

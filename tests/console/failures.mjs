@@ -28,10 +28,6 @@ await drive(async (page) => {
   assert.match(await attention.last().innerText(), /Warning\s+db 1 instance is ejected\s+db-2 on edge: ejected by shop/);
   await accessible(page);
 
-  const Rejections = [{ Node: "n1", Client: "cart-sidecar-proxy", Service: "cart", Resource: "Listener", Reason: "cannot bind '127.0.0.1:9191': Address already in use" }];
-  await page.route("**/v1/xds/rejections", (route) => route.fulfill({ json: { Rejections, Unknown: {} } }));
-  await attention.filter({ hasText: "cart-sidecar-proxy rejected its configuration" }).getByText("cannot bind").waitFor();
-
   await page.goto(`${node}/ui/dc1/services`);
   await page.locator("tr[data-row='0']").getByText(ABOUT_40).waitFor();
   for (const name of [/^api .* Failing/, /^db 100 % Degraded/, /^cart 99.9 % Passing/]) await row(name).waitFor();

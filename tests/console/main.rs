@@ -9,3 +9,4 @@ mod cluster;
 mod datacenters;
 mod fleet;
 mod harness;
+mod problems;

@@ -21,7 +21,7 @@ await drive(async (page) => {
   await page.goto(`${node}/ui/`);
   await title("Overview");
   assert.match(page.url(), /\/ui\/dc1\/overview$/);
-  await page.getByText("1 of 2 instances critical").waitFor();
+  await page.getByText("pay-1 on edge-1").waitFor();
   await page.getByText("connection refused").waitFor();
   await accessible(page);
 

@@ -27,7 +27,7 @@ await drive(async (page, { expect }) => {
   }
   await fits(page, "sign-in");
   await signIn(page, ` ${args[0]} `);
-  await page.getByText("All checks pass").waitFor();
+  await page.getByText("No problems").waitFor();
 
   // Names count without "Add another"; an unknown one stops the form.
   await page.getByRole("link", { name: "Access control" }).click();

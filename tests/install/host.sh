@@ -17,17 +17,27 @@ exec 3>&2
 
 sudo() { "$@"; }
 
-# Stands in for systemd: starts units with their user, directories, credentials and environment.
+# Stands in for systemd: starts units with their user, groups, directories and environment, and stops them.
+declare -A pids
 systemctl() {
-  [ "$1 $2" = "enable --now" ] || return 1
-  for unit in "${@:3}"; do
-    start_unit "$unit.service" >&3 2>&3 &
+  local verb=$1 unit
+  [ "$1 $2" = "enable --now" ] && verb=start && shift
+  for unit in "${@:2}"; do
+    case $verb in
+      start)
+        start_unit "$unit.service" > >(sed -u "s/^/$unit: /" >&3) 2>&1 &
+        pids[$unit]=$!
+        ;;
+      stop) kill "${pids[$unit]}" && { wait "${pids[$unit]}" || true; } ;;
+      restart) systemctl stop "$unit" && systemctl start "$unit" ;;
+      *) return 1 ;;
+    esac
   done
 }
 
 start_unit() {
   # A number from the range of DynamicUser.
-  local user=61184 command key value
+  local user=61184 groups=--clear-groups command key value
   while IFS== read -r key value; do
     case $key in
       ExecStart) command=$value ;;
@@ -35,9 +45,9 @@ start_unit() {
       Environment) export "$value" ;;
       StateDirectory) (cd /var/lib && install -d -o "$user" -m 700 $value) ;;
       CacheDirectory) install -d -o "$user" -m 700 "/var/cache/$value" ;;
-      LoadCredential) install -D -o "$user" -m 400 "${value#*:}" "/run/credentials/$1/${value%%:*}" ;;
+      SupplementaryGroups) groups=--groups=$value ;;
     esac
   done < <(shopt -s nullglob; cat "/etc/systemd/system/$1" "/etc/systemd/system/$1.d/"*.conf)
   cd /
-  exec setpriv --reuid "$user" --regid "$user" --clear-groups $command
+  exec setpriv --reuid "$user" --regid "$user" "$groups" $command
 }

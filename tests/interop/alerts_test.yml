@@ -5,8 +5,10 @@ tests:
   - interval: 15s
     input_series:
       - {series: 'up{job="callboard-agents", node="web1"}', values: "1x8 0x20"}
-      - {series: 'callboard_raft_commit_index{job="callboard", instance="b"}', values: "9000x40"}
-      - {series: 'callboard_raft_applied_index{job="callboard-agents", node="web2"}', values: "0x40"}
+      - {series: 'callboard_problems{instance="a", kind="quota", severity="critical"}', values: "0x8 1x80"}
+      - {series: 'callboard_problems{instance="a", kind="certificate", severity="warning"}', values: "2x80"}
+      - {series: 'callboard_problems{instance="a", kind="maintenance", severity="warning"}', values: "1x80"}
+      - {series: 'callboard_problems{instance="a", kind="server_behind", severity="warning"}', values: "0x80"}
       - {series: 'up{job="callboard", instance="a"}', values: "1x8 0x20"}
       - {series: 'callboard_raft_is_leader{instance="a"}', values: "1x8 0x20"}
       - {series: 'callboard_raft_is_leader{instance="b"}', values: "0x40"}
@@ -18,6 +20,20 @@ tests:
       - {series: 'callboard_client_outcomes_total{service="grpc", outcome="failure"}', values: "0+50x80"}
       - {series: 'callboard_client_outcomes_total{service="grpc", outcome="unanswered"}', values: "0+10x80"}
     alert_rule_test:
+      - eval_time: 4m
+        alertname: CallboardProblem
+        exp_alerts:
+          - exp_labels: {kind: quota, severity: critical}
+            exp_annotations:
+              summary: "The cluster has a problem of the kind quota."
+              action: "callboard doctor and the console's overview have its cause and the next step."
+      - eval_time: 16m
+        alertname: CallboardWarning
+        exp_alerts:
+          - exp_labels: {kind: certificate, severity: warning}
+            exp_annotations:
+              summary: "The cluster has a problem of the kind certificate."
+              action: "callboard doctor and the console's overview have its cause and the next step."
       - {eval_time: 4m, alertname: CallboardServerBehind, exp_alerts: []}
       - eval_time: 4m
         alertname: CallboardAgentDown

@@ -172,3 +172,17 @@ async fn a_rejection_is_listed_and_holds_back_nothing() {
     drop(proxy);
     until_listed(&[]);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "needs Chromium: cargo verify"]
+async fn a_rejection_is_among_the_problems() {
+    let port = free_port();
+    let node = node(port);
+    let sidecar = json!({"SidecarService": {"Port": free_port()}});
+    node.http.put_json("/v1/agent/service/register", &json!({"Name": "web", "Port": 3, "Connect": sidecar}));
+    let mut proxy = Proxy::connect(port).await;
+    proxy.send(CLUSTERS, 0, None);
+    proxy.receive(CLUSTERS).await;
+    proxy.send(CLUSTERS, 1, Some("bad cluster"));
+    callboard_tests::problems::find_everywhere(&[node.http], &["xds_rejected"]);
+}

@@ -48,6 +48,7 @@ pub mod needs;
 pub mod network;
 pub mod node;
 pub mod port;
+pub mod problems;
 pub mod process;
 pub mod seed;
 pub mod servers;

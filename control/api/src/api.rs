@@ -6,10 +6,12 @@ use std::pin::Pin;
 use std::sync::{Arc, Weak};
 
 use arc_swap::ArcSwap;
+use bytes::Bytes;
 use callboard_cluster::Cluster;
 use callboard_cluster::acl::{Access, Acl, Secret, UnknownToken};
 use callboard_cluster::identity::Identity;
 use callboard_cluster::links::Links;
+use callboard_cluster::tls::Tls;
 use callboard_node::change_log::ChangeLog;
 use callboard_node::check::Checks;
 use callboard_node::connect::Authority;
@@ -17,6 +19,7 @@ use callboard_node::copies::Copies;
 use callboard_node::event::Events;
 use callboard_node::local_state::LocalState;
 use callboard_node::log_stream::LogStream;
+use callboard_node::problems::ProblemCache;
 use callboard_node::replication::Replication;
 use callboard_node::scheduled_snapshots::ScheduledSnapshots;
 use callboard_node::session::Sessions;
@@ -24,6 +27,7 @@ use callboard_node::telemetry::Telemetry;
 use callboard_node::traffic::{Timelines, TrafficTable};
 use callboard_proto::text::Text;
 use callboard_registry::Registry;
+use futures_util::future::BoxFuture;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -38,6 +42,10 @@ use crate::turns::Turns;
 
 /// Reloads the configuration; returns why it was rejected.
 pub type Reload = Arc<dyn Fn() -> Pin<Box<dyn Future<Output = Result<(), String>> + Send>> + Send + Sync>;
+
+/// Responds to a GET request of this process.
+pub type ReadLocally =
+    for<'a> fn(&'a Api, &'a str, Option<&'a Secret>) -> BoxFuture<'a, http::Result<http::Response<Bytes>>>;
 
 /// The parts of the node that the HTTP API uses.
 pub struct Parts {
@@ -65,6 +73,8 @@ pub struct Parts {
     pub traffic: Arc<parking_lot::Mutex<TrafficTable>>,
     /// The scheduled snapshots.
     pub snapshots: ScheduledSnapshots,
+    /// The interfaces with TLS.
+    pub certificates: Vec<Arc<Tls>>,
     /// The audit log, if it is on.
     pub audit_log: Option<AuditLog>,
     /// Access control.
@@ -79,6 +89,8 @@ pub struct Parts {
     pub limits: Arc<ArcSwap<HttpLimits>>,
     /// The log.
     pub monitor: LogStream,
+    /// [`crate::read_locally`], for handlers that read other routes.
+    pub read_locally: ReadLocally,
     /// Reloads the configuration.
     pub reload: Reload,
     /// Ends waits and streaming responses when the node stops.
@@ -102,6 +114,8 @@ pub struct Api {
     pub(crate) events: Events,
     pub(crate) changes: ChangeLog,
     pub(crate) snapshots: ScheduledSnapshots,
+    pub(crate) certificates: Vec<Arc<Tls>>,
+    pub(crate) problems: ProblemCache,
     pub(crate) audit_log: Option<AuditLog>,
     pub(crate) acl: Arc<Acl>,
     pub(crate) identity: Arc<Identity>,
@@ -111,6 +125,7 @@ pub struct Api {
     pub(crate) sidecar_turn: tokio::sync::Mutex<()>,
     pub(crate) limits: Arc<ArcSwap<HttpLimits>>,
     pub(crate) monitor: LogStream,
+    pub(crate) read_locally: ReadLocally,
     pub(crate) reload: Reload,
     pub(crate) stop: CancellationToken,
     pub(crate) answers: ResponseCache,
@@ -142,6 +157,8 @@ impl Api {
             events,
             changes,
             snapshots: parts.snapshots,
+            certificates: parts.certificates,
+            problems: ProblemCache::default(),
             audit_log: parts.audit_log,
             acl,
             identity,
@@ -150,6 +167,7 @@ impl Api {
             sidecar_turn: tokio::sync::Mutex::default(),
             limits,
             monitor,
+            read_locally: parts.read_locally,
             reload,
             stop,
             answers: ResponseCache::default(),

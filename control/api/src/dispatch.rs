@@ -11,6 +11,7 @@ use bytes::Bytes;
 use callboard_cluster::acl::Secret;
 use callboard_proto::api::meta::TOKEN;
 use callboard_proto::api::query::Params;
+use futures_util::future::BoxFuture;
 use http::header::{AUTHORIZATION, CACHE_CONTROL, CONNECTION};
 use http::request::Parts;
 use http::uri::PathAndQuery;
@@ -76,17 +77,24 @@ pub(crate) async fn handle(api: &Api, request: Request<Incoming>, peer: Peer) ->
 ///
 /// # Errors
 /// If the target or the token cannot be part of a request.
-pub async fn read_locally(api: &Api, target: &str, token: Option<&Secret>) -> http::Result<http::Response<Bytes>> {
-    let token: &str = token.map_or("", |token| token.reveal());
-    let (parts, ()) = Request::get(target).header(TOKEN, token).body(())?.into_parts();
-    let (_, response) = answer(api, parts, &mut None, Peer { address: None, tls: false }, Instant::now(), None).await;
-    let (head, body) = response.into_parts();
-    match body.collect().await {
-        Ok(body) => Ok(http::Response::from_parts(head, body.to_bytes())),
-        Err(error) => {
-            http::Response::builder().status(StatusCode::INTERNAL_SERVER_ERROR).body(error.to_string().into())
+pub fn read_locally<'a>(
+    api: &'a Api,
+    target: &'a str,
+    token: Option<&'a Secret>,
+) -> BoxFuture<'a, http::Result<http::Response<Bytes>>> {
+    Box::pin(async move {
+        let token: &str = token.map_or("", |token| token.reveal());
+        let (parts, ()) = Request::get(target).header(TOKEN, token).body(())?.into_parts();
+        let (_, response) =
+            answer(api, parts, &mut None, Peer { address: None, tls: false }, Instant::now(), None).await;
+        let (head, body) = response.into_parts();
+        match body.collect().await {
+            Ok(body) => Ok(http::Response::from_parts(head, body.to_bytes())),
+            Err(error) => {
+                http::Response::builder().status(StatusCode::INTERNAL_SERVER_ERROR).body(error.to_string().into())
+            }
         }
-    }
+    })
 }
 
 /// The response, and the index of its route.
@@ -210,7 +218,7 @@ async fn run(
             if writes {
                 call.note_undeclared(route, operation).await?;
             }
-            catch_up(call, route.path, writes).await?;
+            let doubt = catch_up(call, route.path, writes).await?;
             let mut response = match (operation.run)(call).await {
                 Err(Failure::NotPrimary) => return Box::pin(to_primary(call, method, target)).await,
                 Err(Failure::Elsewhere(datacenter)) => {
@@ -219,7 +227,10 @@ async fn run(
                 answer => answer.unwrap_or_else(Failure::into_response),
             };
             call.report_unknown(&mut response);
-            Ok(response)
+            Ok(match doubt {
+                Some(doubt) => doubt.apply(call, response),
+                None => response,
+            })
         }
     }
 }

@@ -51,7 +51,7 @@ mod translate;
 mod turns;
 mod unknown_input;
 
-pub use api::{Api, Parts, Reload};
+pub use api::{Api, Parts, ReadLocally, Reload};
 pub use audit_log::AuditLog;
 pub use browser_guard::HostNames;
 pub use dispatch::read_locally;

@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use callboard_cluster::Error;
 use callboard_proto::api::agent::NODE_PARAM;
 use callboard_proto::api::meta::TOKEN;
 use callboard_proto::api::query::Params;
@@ -80,6 +81,16 @@ fn is_for_leader(api: &Api, route: &str, method: &Method) -> bool {
         && api.acl.is_leader_guarded()
 }
 
+impl Call<'_> {
+    /// Awaits the response of another node. For a blocking query, the wait ends when this node stops.
+    pub(crate) async fn ending_wait<T>(&self, response: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
+        tokio::select! {
+            response = response => response,
+            () = self.api.stop.cancelled(), if self.params.has("index") => Err(Error::Stopping),
+        }
+    }
+}
+
 /// Sends a request to the leader and returns its response. `target` is the path and the query as received.
 pub(crate) async fn relay(call: &mut Call<'_>, method: Method, target: &str) -> Result<Response, Failure> {
     let invalid =
@@ -96,7 +107,7 @@ pub(crate) async fn relay(call: &mut Call<'_>, method: Method, target: &str) -> 
         Box::pin(relay_archive(call, request.body(()).map_err(invalid)?)).await?
     } else {
         let request = request.body(call.body(BODY_MAX).await?).map_err(invalid)?;
-        call.api.cluster.ask_leader_over_http(request).await?.map(ResponseBody::Whole)
+        call.ending_wait(call.api.cluster.ask_leader_over_http(request)).await?.map(ResponseBody::Whole)
     };
     without_connection_headers(response.headers_mut());
     Ok(response)
@@ -106,7 +117,7 @@ pub(crate) async fn relay(call: &mut Call<'_>, method: Method, target: &str) -> 
 pub(crate) async fn ask_leader(call: &mut Call<'_>, method: Method) -> Result<Response, Failure> {
     let target = format!("{}?{}", call.route, call.query);
     let answer = tokio::time::timeout(LEADER_WAIT, relay(call, method, &target)).await;
-    answer.unwrap_or(Err(Failure::Cluster(callboard_cluster::Error::NoLeader)))
+    answer.unwrap_or(Err(Failure::Cluster(Error::NoLeader)))
 }
 
 async fn relay_archive(call: &mut Call<'_>, request: Request<()>) -> Result<Response, Failure> {

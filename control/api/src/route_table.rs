@@ -10,7 +10,7 @@ use serde_json::{Map, Value};
 
 use crate::handlers::{
     acl, agent, catalog, changes, config_entry, connect, coordinate, decisions, event, gateway, health, history, kv,
-    operator, prometheus, query, resolve, session, snapshot, status, traffic, txn, ui, xds,
+    operator, problems, prometheus, query, resolve, session, snapshot, status, traffic, txn, ui, xds,
 };
 use crate::route::{self, Operation, Route, ready};
 use crate::route_schema::schema_of;
@@ -63,6 +63,7 @@ static FAMILIES: &[&[Route]] = &[
     session::ROUTES,
     snapshot::ROUTES,
     status::ROUTES,
+    problems::ROUTES,
     traffic::ROUTES,
     xds::ROUTES,
     txn::ROUTES,

@@ -58,7 +58,7 @@ pub(crate) async fn read(call: &Call<'_>, target: &str) -> Result<Response, Fail
             None => "&stale".to_owned(),
         };
         let request = request(call, &format!("{target}{stale}"))?;
-        match call.api.cluster.ask_server_over_http(request, left + ANSWER_MAX).await {
+        match call.ending_wait(call.api.cluster.ask_server_over_http(request, left + ANSWER_MAX)).await {
             Ok(answer) => {
                 let (mut head, body) = answer.into_parts();
                 without_connection_headers(&mut head.headers);

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use callboard_node::datacenter_report::{DatacenterReport, LinkState};
-use callboard_proto::duration::GoDuration;
+use callboard_node::text::timestamp::age;
 use clap::{Args, Subcommand};
 use http::Method;
 
@@ -12,7 +12,7 @@ use crate::error::{CommandResult, Failure};
 use crate::flags::ListFlag;
 use crate::output::{cells, print_line, table, write};
 
-pub(crate) const ROUTE: &str = "/v1/operator/datacenters";
+const ROUTE: &str = "/v1/operator/datacenters";
 /// The titles of [`columns`].
 pub(crate) const HEAD: [&str; 6] = ["DATACENTER", "ROLE", "LINK", "ROUND TRIP", "COPIES", "REPLICATION"];
 /// The timeout of a change, for which a server may wait for the primary twice.
@@ -114,11 +114,6 @@ pub(crate) fn columns(row: &DatacenterReport) -> [String; 6] {
     });
     let role = if row.primary { "primary" } else { "secondary" };
     [row.name.clone(), role.to_owned(), link.to_owned(), or_dash(round_trip), or_dash(copies), or_dash(replication)]
-}
-
-/// Whole seconds, as in `2m5s`.
-pub(crate) fn age(seconds: f64) -> String {
-    GoDuration((seconds.round() * 1e9) as i64).to_string()
 }
 
 fn or_dash(text: Option<String>) -> String {

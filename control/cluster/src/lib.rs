@@ -12,6 +12,7 @@ mod agent_forwarding;
 mod allowed_networks;
 pub mod auto_encrypt;
 mod batch;
+mod certificate_expiry;
 mod certificate_issuer;
 pub mod client_connections;
 mod comparison;
@@ -60,6 +61,7 @@ mod write_outcomes;
 
 pub use access_control::{AccessControl, Agent, AgentResponse, NameLookup, StreamHandler};
 pub use allowed_networks::only_from;
+pub use certificate_expiry::state_expiry;
 pub use certificate_issuer::{AgentCertificate, CertificateIssuer, CertificateRequest, Issuing};
 pub use decision_expiry::expire_decisions;
 pub use error::Error;

@@ -32,9 +32,9 @@ pub struct Quota {
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 enum Level {
     #[default]
-    Normal,
-    NearlyFull,
-    Full,
+    Normal = 0,
+    NearlyFull = WARNING_PERCENT as isize,
+    Full = 100,
 }
 
 impl Default for Quota {
@@ -82,8 +82,9 @@ impl Quota {
         )))
     }
 
-    /// Logs when the registry gets near the quota, reaches it, or has room again.
-    pub(crate) fn log_level_change(&self, registry: &Registry) {
+    /// Logs when the registry gets near the quota, reaches it, or has room again. Returns the percentage from
+    /// which the present level applies.
+    pub(crate) fn log_level_change(&self, registry: &Registry) -> u8 {
         let (bytes, quota) = (self.size(registry), self.max());
         let level = match bytes * 100 / quota.max(1) {
             ..WARNING_PERCENT => Level::Normal,
@@ -91,7 +92,7 @@ impl Quota {
             _ => Level::Full,
         };
         if std::mem::replace(&mut *self.logged.lock(), level) == level {
-            return;
+            return level as u8;
         }
         match level {
             Level::Normal => info!(bytes, quota, "the registry is well below its quota again"),
@@ -100,6 +101,7 @@ impl Quota {
             }
             Level::Full => error!(bytes, quota, "the registry has reached its quota; refusing writes that add data"),
         }
+        level as u8
     }
 }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use callboard_proto::text::Text;
-use callboard_registry::{Command, Piece, RestoreCommand};
+use callboard_registry::{Command, Piece, RISING_INDEX_COMMANDS, RestoreCommand};
 use tokio::time::Instant;
 use tracing::warn;
 
@@ -70,7 +70,16 @@ impl Restore {
     pub async fn finish(mut self) -> Result<(), Error> {
         self.send_held().await?;
         let generation = self.cluster.registry().restore_generation();
-        let finished = self.step(RestoreCommand::Finish { id: self.id.clone() }).await;
+        let id = self.id.clone();
+        let finish = if self.cluster.all_read_now(RISING_INDEX_COMMANDS) {
+            RestoreCommand::FinishAbove { id }
+        } else {
+            warn!(
+                "a server may run an earlier release, so the restore sets the indexes back; restart clients that watch"
+            );
+            RestoreCommand::Finish { id }
+        };
+        let finished = self.step(finish).await;
         if let Err(Error::Behind | Error::Forwarded(_)) = finished {
             // Decoding a large state takes longer than a forwarded write may.
             let deadline = Instant::now() + DECODE_MAX;

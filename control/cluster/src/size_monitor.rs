@@ -19,7 +19,8 @@ const STALLED_MAX: Duration = Duration::from_secs(60);
 pub(crate) async fn run(cluster: Cluster, stop: CancellationToken) {
     let (mut progress, mut since) = (None, Instant::now());
     while stop.run_until_cancelled(tokio::time::sleep(LOOK)).await.is_some() {
-        cluster.quota().log_level_change(&cluster.registry());
+        let percent = cluster.quota().log_level_change(&cluster.registry());
+        cluster.gossip.announce(|stated| stated.quota_percent = percent).await;
         let present = cluster.registry().restore_progress().filter(|_| cluster.is_leader());
         if present != progress {
             (progress, since) = (present, Instant::now());

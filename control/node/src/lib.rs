@@ -7,6 +7,7 @@
 //! - [`dns`] serves DNS, [`event`] delivers user events, and [`exec`] runs remote commands where the settings allow it.
 //! - [`catalog`] has the views of the registry that the HTTP API, DNS, xDS and the command line share.
 //! - [`change_log`] records recent changes, [`traffic`] which services call each other, and [`telemetry`] metrics.
+//! - [`problems`] judges what needs attention, for `status`, `doctor`, the console and a metric.
 //! - [`watch_handler`] runs a program or sends a request after a change, and [`log_stream`] serves the log.
 
 pub mod api_target;
@@ -27,6 +28,7 @@ pub mod local_state;
 pub mod log_stream;
 mod presence;
 pub mod presence_loss;
+pub mod problems;
 pub mod replication;
 pub mod scheduled_snapshots;
 pub mod session;

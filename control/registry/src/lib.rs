@@ -48,8 +48,9 @@ pub use command::{
     CaSettings, Command, CommercialSettings, ConnectCommand, DECISION_COMMANDS, DecisionCommand, DecisionVerb,
     GlobalKey, GlobalRow, Hidden, HistoryLimits, KvCondition, KvVerb, MeshWrite, Missing, NEWEST_COMMANDS, NewTokens,
     NodeCoordinate, NodeUpdate, Note, Outcome, PIECE_MAX, Piece, PrimaryRow, Prune, QueryBody, QueryCommand,
-    REPLICATION_COMMANDS, RESTORE_MAX, ROOTS_MAX, Refusal, Registration, Replicate, RestoreCommand, RowVerb,
-    SECRET_COMMANDS, Subject, TxnFault, TxnOp, TxnOutcome, TxnRow, Write, entry_beginning, known_entry,
+    REPLICATION_COMMANDS, RESTORE_MAX, RISING_INDEX_COMMANDS, ROOTS_MAX, Refusal, Registration, Replicate,
+    RestoreCommand, RowVerb, SECRET_COMMANDS, Subject, TxnFault, TxnOp, TxnOutcome, TxnRow, Write, entry_beginning,
+    known_entry,
 };
 pub use config_entry::CHAIN_KINDS;
 pub use excerpt::Excerpt;

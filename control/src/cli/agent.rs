@@ -23,7 +23,7 @@ use crate::server::listen::Listeners;
 use crate::server::log_file::Writer;
 use crate::server::reload::Reloader;
 use crate::server::syslog::Syslog;
-use crate::server::{LogLevel, Process, Server, log_filter, reachable, service_manager};
+use crate::server::{Departure, LogLevel, Process, Server, log_filter, reachable, service_manager};
 
 #[allow(clippy::print_stdout, reason = "the result of a command goes to standard output")]
 fn print_line(text: &str) {
@@ -157,7 +157,12 @@ async fn agent(config: Config, process: Process) -> Result<(), Error> {
     let (domain, has_console) = (config.domain.clone(), config.console);
     let pid_file = config.pid_file.clone();
     let on_sockets = config.net.http.first().map(ToString::to_string);
-    let leaves = [config.cluster.leave_on_terminate, !config.cluster.skip_leave_on_interrupt];
+    let on_terminate = match (config.cluster.leave_on_terminate, config.cluster.expects_restart) {
+        (false, _) => Departure::Stay,
+        (true, true) => Departure::LeaveUnlessRestarted,
+        (true, false) => Departure::Leave,
+    };
+    let on_interrupt = if config.cluster.skip_leave_on_interrupt { Departure::Stay } else { Departure::Leave };
     let stop = CancellationToken::new();
     let listeners = Listeners::bind(&config).await?;
     let server = Box::pin(Server::start(config, listeners, process, stop.clone())).await?;
@@ -168,8 +173,8 @@ async fn agent(config: Config, process: Process) -> Result<(), Error> {
     let hangup = signal(SignalKind::hangup());
     let stops = (signal(SignalKind::terminate()), signal(SignalKind::interrupt()));
     service_manager::ready();
-    tokio::spawn(reload_on_signal(hangup, server.reloader.clone(), stop.clone()));
-    tokio::spawn(stop_on_signal(stops, stop, server.leaving(), leaves));
+    tokio::spawn(reload_on_signal(hangup, server.reloader.clone(), stop));
+    tokio::spawn(stop_on_signal(stops, [on_terminate, on_interrupt].map(|how| (how, server.stopper(how)))));
     if server.expects_leader() && server.registered(LEADER_WAIT).await.is_err() {
         tracing::warn!(within = ?LEADER_WAIT, "no leader yet; requests that need one fail until it is elected");
     }
@@ -218,26 +223,23 @@ async fn reload_on_signal(hangup: io::Result<Signal>, reloader: Arc<Reloader>, s
     }
 }
 
-/// Stops gracefully at the first signal and at once at the second. `leaves` says whether SIGTERM and SIGINT also make
-/// the node leave the cluster.
+/// Stops gracefully at the first signal and at once at the second. `stoppers` are those of SIGTERM and SIGINT.
 async fn stop_on_signal(
     signals: (io::Result<Signal>, io::Result<Signal>),
-    stop: CancellationToken,
-    leave: CancellationToken,
-    leaves: [bool; 2],
+    stoppers: [(Departure, CancellationToken); 2],
 ) {
     let (Ok(mut terminate), Ok(mut interrupt)) = signals else {
         tracing::error!("cannot handle SIGTERM and SIGINT");
         return;
     };
     for turn in 0..2 {
-        let leaves = tokio::select! {
-            _ = terminate.recv() => leaves[0],
-            _ = interrupt.recv() => leaves[1],
+        let (departure, stopper) = tokio::select! {
+            _ = terminate.recv() => &stoppers[0],
+            _ = interrupt.recv() => &stoppers[1],
         };
         if turn == 0 {
-            info!(leaves, "stopping");
-            if leaves { leave.cancel() } else { stop.cancel() }
+            info!(?departure, "stopping");
+            stopper.cancel();
         }
     }
     std::process::exit(1);

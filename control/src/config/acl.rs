@@ -1,5 +1,8 @@
 //! Settings of access control.
 
+use std::path::PathBuf;
+
+use callboard::config::TokenFile;
 use callboard_cluster::acl::{AgentTokens, Secret, TokenUse};
 use callboard_proto::acl::Fallback;
 
@@ -24,6 +27,8 @@ pub struct AclConfig {
     pub initial_management: Option<Secret>,
     /// The tokens of this node.
     pub tokens: AgentTokens,
+    /// The files that replace some of them.
+    pub token_files: Vec<(TokenUse, PathBuf)>,
 }
 
 impl AclKeys {
@@ -34,17 +39,28 @@ impl AclKeys {
             let reason = format!("{policy:?} is invalid; accepted: allow, deny, extend-cache, async-cache");
             return Err(invalid("acl.down_policy", reason));
         }
+        let (texts, files) = (&self.tokens, self.token_files);
         let given = [
-            (TokenUse::Default, self.tokens.default),
-            (TokenUse::Agent, self.tokens.agent),
-            (TokenUse::AgentRecovery, self.tokens.agent_recovery.or(self.tokens.agent_master)),
-            (TokenUse::Replication, self.tokens.replication),
-            (TokenUse::ConfigFileRegistration, self.tokens.config_file_service_registration),
-            (TokenUse::Dns, self.tokens.dns),
+            (TokenUse::Default, texts.default.as_ref(), files.default),
+            (TokenUse::Agent, texts.agent.as_ref(), files.agent),
+            (
+                TokenUse::AgentRecovery,
+                texts.agent_recovery.as_ref().or(texts.agent_master.as_ref()),
+                files.agent_recovery,
+            ),
+            (TokenUse::Replication, texts.replication.as_ref(), files.replication),
+            (
+                TokenUse::ConfigFileRegistration,
+                texts.config_file_service_registration.as_ref(),
+                files.config_file_service_registration,
+            ),
+            (TokenUse::Dns, texts.dns.as_ref(), files.dns),
         ];
-        let mut tokens = AgentTokens::default();
-        for (token_use, token) in given {
-            tokens.set(token_use, token.as_deref().unwrap_or(""));
+        let (mut tokens, mut token_files) = (AgentTokens::default(), Vec::new());
+        for (token_use, text, path) in given {
+            let file = path.as_deref().map(TokenFile::open).transpose().map_err(|it| invalid("acl.token_files", it))?;
+            tokens.set(token_use, file.and_then(|file| file.token()).as_ref().or(text).map_or("", String::as_str));
+            token_files.extend(path.map(|path| (token_use, path)));
         }
         let initial = self.tokens.initial_management.or(self.tokens.master).filter(|token| !token.is_empty());
         Ok(AclConfig {
@@ -55,6 +71,7 @@ impl AclKeys {
             token_persistence: self.enable_token_persistence.unwrap_or(false),
             initial_management: initial.map(|token| Secret::new(&token)),
             tokens,
+            token_files,
         })
     }
 }

@@ -46,6 +46,8 @@ pub struct ClusterSettings {
     pub reconnect_timeout: Duration,
     /// Whether SIGTERM makes the node leave the cluster.
     pub leave_on_terminate: bool,
+    /// Whether it leaves only if it is not started again at once.
+    pub expects_restart: bool,
     /// Whether the node stays a member at SIGINT.
     pub skip_leave_on_interrupt: bool,
     /// Whether this server never votes.
@@ -101,6 +103,7 @@ impl ClusterSettings {
             coordinates: !file.disable_coordinates.unwrap_or(false),
             reconnect_timeout,
             leave_on_terminate: file.leave_on_terminate.unwrap_or(!server),
+            expects_restart: file.leave_on_terminate.is_none(),
             skip_leave_on_interrupt: file.skip_leave_on_interrupt.unwrap_or(server),
             read_replica: file.read_replica.or(file.non_voting_server).unwrap_or(false),
             encrypt: encrypt(file.encrypt.as_deref().unwrap_or(""))?,

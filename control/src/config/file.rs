@@ -162,7 +162,7 @@ keys! {
         pub(super) disable_coordinates: Option<bool>,
         /// The time after which a failed node is removed, at least 8h. Default: `"72h"`.
         pub(super) reconnect_timeout: Option<GoDuration>,
-        /// Leaves the cluster at SIGTERM. Default: true, but false on servers.
+        /// Leaves the cluster at SIGTERM. Default: false on servers; a client agent leaves unless it restarts within seconds.
         pub(super) leave_on_terminate: Option<bool>,
         /// Stays a member at SIGINT. Default: false, but true on servers.
         pub(super) skip_leave_on_interrupt: Option<bool>,

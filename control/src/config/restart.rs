@@ -33,6 +33,7 @@ impl Config {
                     || self.acl.fallback != later.acl.fallback
                     || self.acl.key_list_policy != later.acl.key_list_policy
                     || self.acl.hide_secrets != later.acl.hide_secrets
+                    || self.acl.token_files != later.acl.token_files
                     || self.acl.token_persistence != later.acl.token_persistence
                     || self.acl.initial_management != later.acl.initial_management,
             ),

@@ -29,6 +29,8 @@ keys! {
         pub(super) hide_secrets: Option<bool>,
         /// The secrets of the tokens that this node uses.
         pub(super) tokens: TokenKeys,
+        /// Files that replace the secrets in `tokens`. A changed file takes effect within a second.
+        pub(super) token_files: TokenFileKeys,
     }
     unneeded {
         disabled_ttl: RETIRED,
@@ -41,8 +43,25 @@ keys! {
 }
 
 keys! {
+    pub(super) struct TokenFileKeys {
+        /// The file for `acl.tokens.agent`.
+        pub(super) agent: Option<PathBuf>,
+        /// The file for `acl.tokens.agent_recovery`.
+        pub(super) agent_recovery: Option<PathBuf>,
+        /// The file for `acl.tokens.default`.
+        pub(super) default: Option<PathBuf>,
+        /// The file for `acl.tokens.replication`.
+        pub(super) replication: Option<PathBuf>,
+        /// The file for `acl.tokens.config_file_service_registration`.
+        pub(super) config_file_service_registration: Option<PathBuf>,
+        /// The file for `acl.tokens.dns`.
+        pub(super) dns: Option<PathBuf>,
+    }
+}
+
+keys! {
     pub(super) struct TokenKeys {
-        /// A token that may do everything, created with the cluster.
+        /// A token that may do everything, created with the cluster and when the value changes.
         pub(super) initial_management: Option<String>,
         /// An older name of `initial_management`.
         pub(super) master: Option<String>,

@@ -1,5 +1,6 @@
 //! Loads the certificates of all interfaces. `agent` and `validate` both do it here, so that they refuse the same.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use callboard::check::Context;
@@ -24,6 +25,7 @@ pub(crate) struct Certificates {
     pub(super) all: Vec<Arc<Tls>>,
     /// Those without a certificate of their own.
     without_own: Vec<Arc<Tls>>,
+    renewal_file: Option<PathBuf>,
     /// Why the node must not start.
     pub(crate) errors: Vec<Error>,
     /// What does not work, but does not keep the node from starting.
@@ -34,6 +36,8 @@ impl Certificates {
     /// Tries every interface, so that a missing file of one does not hide a mistake in another.
     pub(crate) fn load(config: &Config) -> Certificates {
         let (mut loaded, tls, auto) = (Certificates::default(), &config.tls, &config.auto_encrypt);
+        loaded.renewal_file =
+            config.data_dir.as_ref().filter(|_| !config.dev).map(|it| it.join("renewed-certificate.pem"));
         if !config.net.https.is_empty() {
             match loaded.interface(Purpose::Https, &tls.https, auto.requests) {
                 Ok(https) => loaded.https = Some(https),
@@ -100,7 +104,7 @@ impl Certificates {
         may_lack_certificate: bool,
     ) -> Result<Arc<Tls>, TlsError> {
         let load = if may_lack_certificate { Tls::load_for_client } else { Tls::load };
-        let tls = load(purpose, tls_settings(own))?;
+        let tls = load(purpose, tls_settings(own, self.renewal_file.clone()))?;
         self.all.push(tls.clone());
         self.without_own.extend(own.cert_file.is_none().then(|| tls.clone()));
         Ok(tls)

@@ -6,6 +6,7 @@
 
 pub(crate) mod certificates;
 mod hooks;
+mod initial_token;
 pub mod listen;
 pub(crate) mod log_file;
 pub(crate) mod log_filter;
@@ -20,8 +21,9 @@ pub(crate) mod service_manager;
 mod settings;
 mod start;
 pub(crate) mod syslog;
+mod token_files;
 mod wan;
 mod watches;
 
 pub use process::{LogLevel, Process};
-pub use start::{Server, reachable};
+pub use start::{Departure, Server, reachable};

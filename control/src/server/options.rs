@@ -144,8 +144,9 @@ pub(super) fn acl_settings(config: &Config) -> AclSettings {
     }
 }
 
-pub(super) fn tls_settings(interface: &TlsInterface) -> TlsSettings {
+pub(super) fn tls_settings(interface: &TlsInterface, renewal_file: Option<std::path::PathBuf>) -> TlsSettings {
     TlsSettings {
+        renewal_file,
         ca_file: interface.ca_file.clone(),
         ca_path: interface.ca_path.clone(),
         cert_file: interface.cert_file.clone(),

@@ -12,9 +12,11 @@ use callboard_cluster::identity::Identity;
 use callboard_node::replication::Replication;
 use callboard_proto::Index;
 use callboard_proto::config_entry::ConfigEntry;
-use callboard_registry::{Command, NodeUpdate, Registration, Topic};
+use callboard_registry::{AclTopic, Command, NodeUpdate, Registration, Topic};
 use tokio_util::sync::CancellationToken;
 use tracing::error;
+
+use super::initial_token::InitialToken;
 
 /// How often the node's own entries are checked without any change.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
@@ -28,11 +30,12 @@ pub(super) async fn keep_registered(
     cluster: Cluster,
     identity: Arc<Identity>,
     acl: Arc<Acl>,
+    mut initial: InitialToken,
     first: Vec<ConfigEntry>,
     stop: CancellationToken,
 ) {
     let mut status = cluster.subscribe();
-    let mut subscription = cluster.hub().subscribe(&[Topic::Nodes]);
+    let mut subscription = cluster.hub().subscribe(&[Topic::Nodes, Topic::Acl(AclTopic::Tokens)]);
     let mut led = false;
     loop {
         let (leads, known, stopped) = {
@@ -42,14 +45,14 @@ pub(super) async fn keep_registered(
         if stopped || cluster.is_leaving() {
             return;
         }
+        initial.observe(&cluster.registry());
         // A secondary gets its tokens and config entries from the primary.
         let is_primary = !replication.is_secondary();
         if leads && !led && acl.is_enabled() {
             // Written before the node's own row: a client that sees the node can rely on the tokens.
-            let (settings, management) =
-                (acl.settings(), acl.settings().initial_management.as_ref().filter(|_| is_primary));
+            let management = is_primary.then(|| initial.due(&cluster.registry())).flatten();
             let seed = acl::seed::command(management, acl::now());
-            let seed = settings.with_secret(&cluster, seed, management).await;
+            let seed = acl.settings().with_secret(&cluster, seed, management).await;
             if let Err(error) = cluster.propose(Command::Acl(seed)).await {
                 error!(
                     error = &error as &dyn std::error::Error,

@@ -7,12 +7,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use callboard_api::{Api, AuditLog, HttpListener, Parts, routes, serve};
+use callboard_api::{Api, AuditLog, HttpListener, Parts, read_locally, routes, serve};
 use callboard_cluster::acl::Acl;
 use callboard_cluster::auto_encrypt::AutoEncrypt;
 use callboard_cluster::links::Links;
 use callboard_cluster::sockets::Listener;
-use callboard_cluster::{Cluster, RpcHandlers, acl, expire_decisions, private_files, retry_join, tls, trim_history};
+use callboard_cluster::{
+    Cluster, RpcHandlers, acl, expire_decisions, private_files, retry_join, state_expiry, tls, trim_history,
+};
 use callboard_consensus::Role;
 use callboard_node::change_log::ChangeLog;
 use callboard_node::check::{CheckSettings, Checks, watch_with};
@@ -43,6 +45,7 @@ use super::hooks::{
     definition_rows, reload_certificates, reload_definitions, reload_history, reload_http_limits, reload_identity,
     reload_log_level, reload_tokens, reload_watches,
 };
+use super::initial_token::InitialToken;
 use super::open_access::{warn_of_anonymous_writes, warn_of_open_access};
 use super::options::{acl_settings, authority_options, cluster_options, dns_options, identity};
 use super::port_report;
@@ -54,7 +57,18 @@ use crate::error::Error;
 use crate::server::listen::Listeners;
 use crate::server::reload::Reloader;
 use crate::server::watches::Watches;
-use crate::server::{service_manager, settings, wan};
+use crate::server::{service_manager, settings, token_files, wan};
+
+/// What becomes of the membership of a node that stops.
+#[derive(Debug, Clone, Copy)]
+pub enum Departure {
+    /// It stays a member, and counts as failed until it returns.
+    Stay,
+    /// It leaves with its services.
+    Leave,
+    /// It leaves when the other members notice that it is down.
+    LeaveUnlessRestarted,
+}
 
 /// A running control node.
 pub struct Server {
@@ -72,6 +86,7 @@ pub struct Server {
     tasks: TaskTracker,
     stop: CancellationToken,
     leave: CancellationToken,
+    leave_later: CancellationToken,
 }
 
 impl Server {
@@ -155,6 +170,9 @@ impl Server {
         reload_definitions(&mut reloader, services.clone());
         let history_limits = reload_history(&mut reloader, config.history);
         let tasks = TaskTracker::new();
+        for file in config.acl.token_files.clone() {
+            tasks.spawn(token_files::follow(acl.clone(), file, stop.clone()));
+        }
         let watches = Arc::new(Watches::new(tasks.clone(), stop.clone()));
         reload_watches(&mut reloader, watches.clone());
         let reloader = Arc::new(reloader);
@@ -191,6 +209,7 @@ impl Server {
             changes: changes.clone(),
             snapshots: snapshots.clone(),
             traffic: Arc::clone(&traffic),
+            certificates: certificates.all.clone(),
             audit_log,
             acl: acl.clone(),
             identity: identity.clone(),
@@ -198,6 +217,7 @@ impl Server {
             sidecar_ports: (config.net.sidecar_ports.first, config.net.sidecar_ports.last),
             limits,
             monitor: process.monitor,
+            read_locally,
             reload: Arc::new(reload),
             stop: stop.clone(),
             leave: leave.clone(),
@@ -259,6 +279,7 @@ impl Server {
             cluster.clone(),
             identity,
             acl.clone(),
+            InitialToken::open(&config),
             config.config_entries.clone(),
             stop.clone(),
         ));
@@ -317,6 +338,7 @@ impl Server {
             http_listeners.extend(listeners.https.into_iter().map(|listener| HttpListener::Tls(listener, tls.clone())));
         }
         if !certificates.all.is_empty() {
+            tasks.spawn(state_expiry(certificates.all.clone(), cluster.clone(), stop.clone()));
             tasks.spawn(tls::watch(certificates.all, stop.clone()));
         }
         tasks.spawn(serve(api, http_listeners, stop.clone()));
@@ -326,14 +348,30 @@ impl Server {
             tasks.spawn(dns::serve(finder, dns_options(&config), counters, udp, tcp, stop.clone()));
         }
         port_report::log(&config, http, https, dns_address, grpc);
-        let node_name = config.node_name.clone();
-        Ok(Server { http, https, dns: dns_address, reloader, node_name, cluster, local, tasks, stop, leave })
+        let (node_name, leave_later) = (config.node_name.clone(), CancellationToken::new());
+        Ok(Server {
+            http,
+            https,
+            dns: dns_address,
+            reloader,
+            node_name,
+            cluster,
+            local,
+            tasks,
+            stop,
+            leave,
+            leave_later,
+        })
     }
 
-    /// Cancel this token to make the node leave the cluster and stop.
+    /// Cancel this token to stop the node.
     #[must_use]
-    pub fn leaving(&self) -> CancellationToken {
-        self.leave.clone()
+    pub fn stopper(&self, departure: Departure) -> CancellationToken {
+        match departure {
+            Departure::Stay => self.stop.clone(),
+            Departure::Leave => self.leave.clone(),
+            Departure::LeaveUnlessRestarted => self.leave_later.clone(),
+        }
     }
 
     /// Whether this node has voters, so that a leader can be expected soon. A node that waits to be admitted may wait
@@ -374,6 +412,11 @@ impl Server {
                 service_manager::stopping();
                 let _paused = self.local.pause().await;
                 self.cluster.leave().await;
+                None
+            }
+            () = self.leave_later.cancelled() => {
+                service_manager::stopping();
+                self.cluster.leave_unless_restarted().await;
                 None
             }
             // Without an error, the node stopped its part in the cluster itself.

@@ -29,7 +29,7 @@ fn file(config: &Config) -> Option<PathBuf> {
 ///
 /// The node starts in either case, because configurations for earlier releases name a port that was not opened.
 pub(super) fn open(config: &Config) -> Result<TcpListener, String> {
-    let tls = tls_settings(&config.tls.internal_rpc);
+    let tls = tls_settings(&config.tls.internal_rpc, None);
     let is_verified = tls.verify_outgoing && tls.verifies_server_names();
     // Every release has this file in the data directory of a server.
     let has_run = data_dir(config).is_some_and(|folder| folder.join("log.redb").exists());

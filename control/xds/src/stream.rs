@@ -238,6 +238,10 @@ impl ClientStream {
     /// Computes the resources that the client should have in the current state.
     async fn refresh(&mut self) -> Result<(), Status> {
         let Some(client) = &self.client else { return Ok(()) };
+        if self.xds.acl.denies_provisionally() && !self.xds.acl.until_informed().await {
+            // The client keeps its configuration, and connects again.
+            return Err(Status::unavailable("this node does not know the default policy yet"));
+        }
         let view = match client.kind {
             ClientKind::Envoy => crate::proxy::view(&self.xds, client).await?,
             _ => services::view(&self.xds, client, &self.interests, &mut self.known)?,

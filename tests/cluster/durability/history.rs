@@ -60,8 +60,20 @@ fn a_late_survivor_and_a_read_replica_take_the_history_of_the_leader() {
 
 #[test]
 fn a_server_whose_registry_differs_stops_serving_and_takes_the_copy_of_the_leader() {
+    diverge_and_repair(63, |_| {});
+}
+
+#[test]
+#[ignore = "needs Chromium: cargo verify"]
+fn a_server_whose_registry_differs_is_among_the_problems() {
+    diverge_and_repair(163, |others| {
+        callboard_tests::problems::find_everywhere(&[others[0].http, others[1].http], &["diverged"]);
+    });
+}
+
+fn diverge_and_repair(network: u8, meanwhile: impl FnOnce(&[Member])) {
     let dir = tempfile::tempdir().expect("creating a temporary directory succeeds");
-    let mut servers = cluster(dir.path(), 63, 3);
+    let mut servers = cluster(dir.path(), network, 3);
     // A recovery leaves a checkpoint at every server.
     let peers = peers(&servers);
     servers.iter_mut().for_each(|server| server.process.kill());
@@ -93,6 +105,7 @@ fn a_server_whose_registry_differs_stops_serving_and_takes_the_copy_of_the_leade
             !output.status.success() && String::from_utf8_lossy(&output.stdout).contains("not serving")
         });
     }
+    meanwhile(&servers[..2]);
     put(&servers[0], "meanwhile");
 
     obstacles.iter().for_each(|path| fs::remove_dir(path).expect("deleting the directory succeeds"));

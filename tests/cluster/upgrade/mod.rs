@@ -6,6 +6,7 @@ mod cache;
 mod data;
 mod datacenters;
 mod mixed;
+mod problems;
 mod rolling;
 mod services;
 

@@ -97,6 +97,7 @@ pub(crate) const TABLE: &[(&str, &str, &str, Needs)] = &[
     // Traffic summaries.
     ("PUT", "/v1/traffic", TRAFFIC, Write(r#"'service:write' on "web""#)),
     ("GET", "/v1/xds/rejections", "", KnownToken),
+    ("GET", "/v1/status/problems", "", KnownToken),
     ("GET", "/v1/traffic", "", Rows(r#""web""#, r#""db""#)),
     ("GET", "/v1/traffic/timeline?service=web", "", Read(r#"'service:read' on "web""#)),
     // Recent changes.
@@ -165,6 +166,7 @@ pub(crate) const TABLE: &[(&str, &str, &str, Needs)] = &[
     ("GET", "/v1/agent/metrics/stream", "", DeniedOnly(r#"'agent:read' on "n1""#)),
     ("GET", "/v1/agent/monitor?loglevel=odd", "", ReadInvalid(r#"'agent:read' on "n1""#)),
     ("GET", "/v1/agent/version", "", Read(r#"'agent:read' on "n1""#)),
+    ("PUT", "/v1/agent/certificate", "", WriteInvalid(r#"'agent:write' on "n1""#)),
     ("PUT", "/v1/agent/reload", "", Write(r#"'agent:write' on "n1""#)),
     ("PUT", "/v1/agent/join/127.0.0.1:1", "", WriteInvalid(r#"'agent:write' on "n1""#)),
     ("PUT", "/v1/agent/force-leave/none", "", WriteInvalid("'operator:write'")),

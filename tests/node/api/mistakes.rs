@@ -89,7 +89,11 @@ fn every_write_refuses_or_names_a_misspelt_field() {
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
-    assert_eq!(free, ["/v1/event/fire/", "/v1/kv/", "/v1/snapshot"], "the bodies that have no fields");
+    assert_eq!(
+        free,
+        ["/v1/agent/certificate", "/v1/event/fire/", "/v1/kv/", "/v1/snapshot"],
+        "the bodies that have no fields"
+    );
 }
 
 #[test]

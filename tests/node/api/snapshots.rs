@@ -45,11 +45,11 @@ fn a_restore_replaces_the_data_and_ends_all_blocking_queries() {
         assert_eq!(value(&http, "later/0"), None);
         (key.join().expect("the thread does not panic"), nodes.join().expect("the thread does not panic"))
     });
-    assert!(woken.index() < key, "the restored index is older: {} after {key}", woken.index());
+    assert!(woken.index() > key, "indexes only rise: {} after {key}", woken.index());
     assert_eq!(woken.json()[0]["Value"], "dGhlbg==");
     assert_eq!(listed.status, 200);
     assert_eq!(http.get("/v1/session/list").ok().json()[0]["Name"], "kept");
-    // The index rises from the restored value. Another node can restore the same file.
+    // Another node can restore the same file.
     let _ = http.put("/v1/kv/a", "after").ok();
     assert!(http.get("/v1/kv/a").index() > woken.index());
     let other = Node::dev();

@@ -5,33 +5,33 @@ import { count, time } from "../lib/format.js";
 import { useData } from "../lib/live.js";
 import { usePolled } from "../lib/poll.js";
 import { link } from "../lib/router.js";
-import { html, useMemo } from "../lib/ui.js";
+import { html } from "../lib/ui.js";
 import { Icon } from "../parts/icon.js";
 import { Heading, Show } from "../parts/page.js";
-import { isMaintenance, rank, StatusBadge, StatusCounts } from "../parts/status.js";
+import { isMaintenance, StatusBadge, StatusCounts } from "../parts/status.js";
 import { Failures, figure, statusOf, successRate, total, Unmeasured, useTraffic } from "../parts/traffic.js";
 import { FirstService } from "./first-service.js";
 
-/** @typedef {import("../parts/status.js").Check} Check */
 /** @typedef {import("../parts/traffic.js").Problem} Problem */
 /** @typedef {import("../parts/traffic.js").Traffic} Traffic */
 /** @typedef {{ Name: string, Total: number, Passing: number, Warning: number, Critical: number }} Counts */
 /** @typedef {{ Nodes: Counts[], Services: Counts[], Checks: Counts[] }} Totals */
-/** @typedef {{ Node: string, Client: string, Service: string, Resource: string, Reason: string }} Rejection */
+/** @typedef {{ Severity: string, Kind: string, Subject: string, Text: string, Remedy: string, Service: string, Node: string }} Urgent */
 
 export default function Overview() {
   const totals = useData("/v1/internal/ui/catalog-overview?stale", [["service"], ["node"]]);
+  const judged = usePolled("/v1/status/problems");
   const { traffic, error } = useTraffic();
+  const isNew = totals.value?.Services.every((/** @type {Counts} */ { Name }) => Name === "consul") && !judged.value?.Problems.length;
+  // The problems do not wait for the catalog, which they may explain.
   return html`<${Heading} title="Overview" />
-    <${Show} data=${totals} what="the catalog">
-      ${(/** @type {Totals} */ all) => html`<div class="stack">
-        ${all.Services.length > 0 && html`<${Figures} all=${all} traffic=${traffic} />`}
-        ${all.Services.every(({ Name }) => Name === "consul") && !traffic?.Problems?.length
-          ? html`<${FirstService} />`
-          : html`<div class="overview-columns"><${Attention} services=${all.Services} problems=${traffic?.Problems} /><${Recent} /></div>`}
-        <${Unmeasured} error=${error} />
-      </div>`}
-    <//>`;
+    <div class="stack">
+      <${Show} data=${totals} what="the catalog">${(/** @type {Totals} */ all) => all.Services.length > 0 && html`<${Figures} all=${all} traffic=${traffic} />`}<//>
+      ${isNew
+        ? html`<${FirstService} />`
+        : (totals.value || judged.value?.Problems.length > 0) && html`<div class="overview-columns"><${Attention} judged=${judged} calls=${traffic?.Problems} /><${Recent} /></div>`}
+      <${Unmeasured} error=${error} />
+    </div>`;
 }
 
 /** @param {Counts[]} rows */
@@ -71,90 +71,33 @@ function Figures({ all: { Services, Nodes, Checks }, traffic }) {
 /** The most rows of what needs attention. */
 const URGENT_MAX = 50;
 
-/**
- * @typedef {object} Urgent a service or node with checks that do not pass, a service whose calls fail, or a client that rejects its configuration
- * @property {string} name
- * @property {string} href
- * @property {string} status
- * @property {string} what
- * @property {number} weight the heaviest rows come first
- * @property {string} [key] tells rows with the same link apart
- * @property {string} [message]
- * @property {Problem} [problem]
- */
-
-/** @param {{ services: Counts[], problems?: Problem[] }} props */
-function Attention({ services, problems }) {
-  const critical = useData("/v1/health/state/critical?stale", [["service"], ["node"]]);
-  const warning = useData("/v1/health/state/warning?stale", [["service"], ["node"]]);
-  const ofChecks = useMemo(() => (critical.value && warning.value ? rows([...critical.value, ...warning.value], services) : undefined), [critical.value, warning.value, services]);
-  /** @type {Rejection[]} */
-  const rejections = usePolled("/v1/xds/rejections").value?.Rejections ?? [];
-  const urgent = ofChecks && [...rejections.map(rowOfRejection), ...(problems ?? []).map(rowOfCalls), ...ofChecks].sort(byUrgency);
+/** @param {{ judged: import("../lib/live.js").Data, calls?: Problem[] }} props */
+function Attention({ judged, calls }) {
   return html`<section class="card">
     <h2>Needs attention</h2>
-    ${urgent === undefined
-      ? html`<div class="loading">Reading the checks …</div>`
-      : urgent.length === 0
-        ? html`<p class="calm"><${StatusBadge} status="passing">All checks pass<//></p>`
-        : html`<ul class="urgent">
-            ${urgent.slice(0, URGENT_MAX).map(
-              ({ name, href, status, what, message, problem, key }) =>
-                html`<li key=${key ?? href}>
-                  <${StatusBadge} status=${status} />
-                  <div>
-                    <a href=${href}>${name}</a> <span class="soft">${what}</span>
-                    ${problem ? html`<${Failures} problem=${problem} max=${3} />` : html`<p class="soft message">${message}</p>`}
-                  </div>
-                </li>`,
-            )}
-          </ul>
-          ${urgent.length > URGENT_MAX && html`<p class="note">${urgent.length - URGENT_MAX} more: <a href="${link`services`}?filter=status:critical">critical services</a></p>`}`}
+    <${Show} data=${judged} what="the problems">
+      ${(/** @type {{ Problems: Urgent[], Hidden: { What: string }[] }} */ { Problems, Hidden }) => html`
+        ${Problems.length === 0
+          ? html`<p class="calm"><${StatusBadge} status="passing">No problems${Hidden.length > 0 && " as far as visible"}<//></p>`
+          : html`<ul class="urgent">${Problems.slice(0, URGENT_MAX).map((urgent) => html`<${UrgentRow} urgent=${urgent} calls=${calls} />`)}</ul>`}
+        ${Problems.length > URGENT_MAX && html`<p class="note">${Problems.length - URGENT_MAX} more: <a href="${link`services`}?filter=status:critical">critical services</a></p>`}
+        ${Hidden.length > 0 && html`<p class="note">Not visible with this token: ${Hidden.map(({ What }) => What).join(", ")}</p>`}`}
+    <//>
   </section>`;
 }
 
-/** @type {(a: Urgent, b: Urgent) => number} */
-const byUrgency = (a, b) => b.weight - a.weight || rank(b.status) - rank(a.status) || a.name.localeCompare(b.name);
-
-/** @type {(problem: Problem) => Urgent} */
-const rowOfCalls = (problem) => ({ key: `calls ${problem.Service}`, name: problem.Service, href: link`services/${problem.Service}`, status: statusOf(problem), what: problem.Text, weight: problem.Critical ? 2 : 0, problem });
-
-/** @type {(rejection: Rejection, place: number) => Urgent} */
-const rowOfRejection = ({ Node, Client, Service, Resource, Reason }, place) => ({
-  key: `rejection ${place}`,
-  name: Client || "An xDS client",
-  href: Service ? link`services/${Service}` : link`nodes/${Node}`,
-  status: "critical",
-  what: `rejected its configuration (${Resource})`,
-  message: Reason,
-  weight: 2,
-});
-
-/**
- * One row for each service or node.
- * @param {Check[]} checks
- * @param {Counts[]} services
- * @returns {Urgent[]}
- */
-function rows(checks, services) {
-  /** @type {Map<string, Check[]>} */
-  const groups = new Map();
-  for (const check of checks) {
-    const key = check.ServiceName ? `s${check.ServiceName}` : `n${check.Node}`;
-    groups.set(key, [...(groups.get(key) ?? []), check]);
-  }
-  const totals = new Map(services.map((row) => [row.Name, row]));
-  return [...groups.entries()].map(([key, group]) => {
-    const [worst] = group.sort((a, b) => rank(b.Status) - rank(a.Status));
-    const name = key.slice(1);
-    const maintenance = group.every(isMaintenance);
-    const message = isMaintenance(worst) ? worst.Notes : `${worst.Name || worst.CheckID}: ${worst.Output.trim() || "no output yet"}`;
-    if (key.startsWith("n")) return { name, href: link`nodes/${name}`, status: maintenance ? "maintenance" : worst.Status, what: "node", message, weight: 1 };
-    const { Total, Critical } = totals.get(name) ?? { Total: 0, Critical: 0 };
-    const down = Total > 0 && Critical === Total;
-    const what = down ? "no usable instance" : maintenance ? `${count(group.length, "instance")} of ${Total} out of use` : Critical ? `${Critical} of ${count(Total, "instance")} critical` : count(group.length, "warning");
-    return { name, href: link`services/${name}`, status: maintenance ? "maintenance" : worst.Status, what, message, weight: down ? 2 : 0 };
-  });
+/** @param {{ urgent: Urgent, calls?: Problem[] }} props */
+function UrgentRow({ urgent: { Severity, Kind, Subject, Text, Remedy, Service, Node }, calls }) {
+  const href = Service ? link`services/${Service}` : Node ? link`nodes/${Node}` : link`cluster`;
+  const details = Kind === "calls" ? calls?.find((problem) => problem.Service === Service) : undefined;
+  return html`<li data-kind=${Kind}>
+    <${StatusBadge} status=${Kind === "maintenance" ? Kind : Severity} />
+    <div>
+      <a href=${href}>${Subject === `service ${Service}` ? Service : Subject}</a> <span>${details?.Text ?? Text}</span>
+      ${details && html`<${Failures} problem=${details} max=${3} />`}
+      <p class="soft">Next step: ${Remedy}</p>
+    </div>
+  </li>`;
 }
 
 /** @typedef {{ ID: number, Time: string, Kind: string, Action: string, Node?: string, Service?: string, ServiceID?: string, CheckID?: string, Name?: string, Output?: string }} Change */

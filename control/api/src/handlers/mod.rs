@@ -15,6 +15,7 @@ pub(crate) mod health;
 pub(crate) mod history;
 pub(crate) mod kv;
 pub(crate) mod operator;
+pub(crate) mod problems;
 pub(crate) mod prometheus;
 pub(crate) mod query;
 pub(crate) mod resolve;

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use callboard_cluster::tls::first_to_expire;
+use callboard_node::problems;
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::query::Consistency;
 use http::HeaderValue;
@@ -37,7 +39,7 @@ pub(crate) const ROUTES: &[Route] = &[
     },
     Route {
         path: "/metrics",
-        operations: &[get("Show this node's metrics as Prometheus text", |call| ready(metrics(call)))
+        operations: &[get("Show this node's metrics as Prometheus text", |call| Box::pin(metrics(call)))
             .local()
             .returns(Body::Text)],
     },
@@ -53,7 +55,7 @@ pub(crate) const ROUTES: &[Route] = &[
 #[derive(serde::Serialize, schemars::JsonSchema)]
 #[serde(rename_all = "PascalCase")]
 struct Readiness {
-    /// Whether the node knows a leader and has caught up with it.
+    /// Whether the node knows a leader and has caught up with it, and as a server votes.
     ready: bool,
     /// Why it is not ready; otherwise empty.
     reason: &'static str,
@@ -79,6 +81,10 @@ async fn why_not_ready(api: &Api) -> Option<&'static str> {
     if cluster.leader_address().is_empty() || cluster.is_cut_off() {
         return Some("no leader is known");
     }
+    if cluster.local_member().is_server() && !cluster.status().voters.iter().any(|voter| voter.id == cluster.node_id())
+    {
+        return Some("this server is not a voter yet");
+    }
     let read = tokio::time::timeout(CATCH_UP_MAX, cluster.query(Consistency::Leader)).await;
     (cluster.is_repairing() || !matches!(read, Ok(Ok(_)))).then_some("this node has not caught up with a leader")
 }
@@ -98,14 +104,16 @@ fn peers(call: &Call<'_>) -> Result<Response, Failure> {
     Ok(reply::json(&call.api.cluster.voter_addresses(), call.pretty()))
 }
 
-pub(crate) fn metrics(call: &Call<'_>) -> Result<Response, Failure> {
+async fn metrics(call: &Call<'_>) -> Result<Response, Failure> {
     call.permit(Resource::Agent, call.api.identity.node_name.as_str(), Level::Read)?;
     call.api.telemetry.set_presences(call.api.checks.presences());
     let datacenters = match call.api.cluster.is_agent() {
         true => Vec::new(),
         false => callboard_node::datacenter_report::report(&call.api.copies, &call.api.replication),
     };
-    let body = call.api.telemetry.render(&call.api.cluster, &datacenters);
+    let found = super::problems::for_metrics(call.api.shared()?).await;
+    let expiry = first_to_expire(&call.api.certificates).map(|certificate| certificate.not_after);
+    let body = call.api.telemetry.render(&call.api.cluster, &datacenters, &problems::series(found.as_deref(), expiry));
     let mut response = reply::text(http::StatusCode::OK, body);
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8"));
     Ok(response)

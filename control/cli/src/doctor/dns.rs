@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use crate::client::{Api, Target};
 use crate::error::Failure;
-use crate::sight::Sight;
+use crate::sight::{Sight, Source as _};
 
 /// The DNS server of a node.
 #[derive(Debug)]

@@ -2,14 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use callboard_node::scheduled_snapshots::SnapshotReport;
-use callboard_node::telemetry::RejectionReport;
 use serde_json::Value;
 
 use super::dns::{DnsServer, Reply};
 use crate::client::{Api, ClientFlags, Target};
 use crate::error::Failure;
-use crate::sight::Sight;
+use crate::sight::{Sight, Source as _};
 
 /// The facts about the contacted node.
 #[derive(Debug)]
@@ -26,21 +24,10 @@ pub(super) struct NodeFacts {
     pub(super) catalogued: Option<Sight<Value>>,
     /// Memory and disk of its host.
     pub(super) host: Sight<Value>,
-    /// What xDS clients have rejected; `None` if the node does not have the route.
-    pub(super) rejections: Option<Sight<RejectionReport>>,
-    /// The leader's scheduled snapshots; `None` if it does not have the route.
-    pub(super) snapshots: Option<Sight<SnapshotReport>>,
     /// Its metrics as Prometheus text.
     pub(super) metrics: Option<String>,
     /// The DNS response for the node's own service; none if it has no DNS server, or its port is unknown.
     pub(super) dns: Option<(DnsServer, Result<Reply, String>)>,
-}
-
-impl NodeFacts {
-    /// A setting of the node.
-    pub(super) fn setting(&self, name: &str) -> Option<&Value> {
-        self.own.value().map(|own| &own["DebugConfig"][name]).filter(|value| !value.is_null())
-    }
 }
 
 /// Reads the facts.
@@ -48,13 +35,11 @@ impl NodeFacts {
 /// # Errors
 /// If the node cannot be reached any more.
 pub(super) async fn examine(flags: &ClientFlags, api: &Api, host: Option<&str>) -> Result<NodeFacts, Failure> {
-    let (own, token, registered, host_info, rejections, snapshots) = tokio::try_join!(
+    let (own, token, registered, host_info) = tokio::try_join!(
         api.look::<Value>(Target::new("/v1/agent/self")),
         api.look(Target::new("/v1/acl/token/self")),
         api.look(Target::new("/v1/agent/services")),
         api.look(Target::new("/v1/agent/host")),
-        api.look_if_known(Target::new("/v1/xds/rejections")),
-        api.look_if_known(Target::new("/v1/operator/snapshots")),
     )?;
     let name = own.value().and_then(|own| own["Config"]["NodeName"].as_str()).map(str::to_owned);
     let catalogued = match &name {
@@ -69,8 +54,6 @@ pub(super) async fn examine(flags: &ClientFlags, api: &Api, host: Option<&str>) 
         registered,
         catalogued,
         host: host_info,
-        rejections,
-        snapshots,
         // Missing metrics are not a problem of the node.
         metrics: metrics.ok().map(|answer| String::from_utf8_lossy(&answer.body).into_owned()),
         dns: None,

@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use callboard::http::Address;
+use callboard_node::problems::Member;
 use http::Method;
 use time::{Date, Month, OffsetDateTime};
 use tokio::net::{TcpStream, UnixStream};
@@ -12,8 +13,7 @@ use tokio::net::{TcpStream, UnixStream};
 use crate::certificate::{Certificate, presented};
 use crate::client::{ClientFlags, Target, decode, success};
 use crate::error::Failure;
-use crate::sight::Sight;
-use crate::status::Member;
+use crate::sight::{Sight, Source as _};
 
 /// The timeout for opening a connection.
 const CONNECT_MAX: Duration = Duration::from_secs(3);

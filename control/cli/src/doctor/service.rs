@@ -14,7 +14,7 @@ use crate::check_output::fill_outputs;
 use crate::client::{Api, Target};
 use crate::error::Failure;
 use crate::resolve::{nearest_service, rule_entries};
-use crate::sight::Sight;
+use crate::sight::{Sight, Source as _};
 
 /// The maximum number of ports to try, in total and concurrently.
 const PORTS_MAX: usize = 200;

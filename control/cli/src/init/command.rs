@@ -7,7 +7,7 @@ use clap::{ArgGroup, Args};
 use super::directory::{self, Directory, LINK_PORT, MANAGEMENT_TOKEN, Node};
 use super::files::Cluster;
 use super::host::{Host, Service};
-use super::prometheus;
+use super::{prometheus, renewal};
 use crate::error::{CommandResult, Failure};
 use crate::output::{cells, print_line, table};
 
@@ -18,7 +18,7 @@ use crate::output::{cells, print_line, table};
 ///
 /// When the cluster runs, -client and -prometheus add a part to that directory, and create its tokens at the servers.
 #[derive(Debug, Args)]
-#[command(group = ArgGroup::new("addition").args(["client", "service", "upstream", "prometheus"]).multiple(true)
+#[command(group = ArgGroup::new("addition").args(["client", "service", "upstream", "prometheus", "renew"]).multiple(true)
     .conflicts_with_all(["server", "datacenter", "primary"]))]
 pub(crate) struct Init {
     /// Name and IP address of a server; repeat for a cluster of three or five
@@ -42,6 +42,9 @@ pub(crate) struct Init {
     /// Add the configuration and the token with which Prometheus scrapes the running cluster
     #[arg(long, conflicts_with_all = ["client", "service", "upstream", "days"])]
     prometheus: bool,
+    /// Renew the certificates of all nodes of the running cluster, without a restart
+    #[arg(long, conflicts_with_all = ["client", "service", "upstream", "prometheus"])]
+    renew: bool,
     /// Lifetime of the nodes' certificates, in days
     #[arg(long, default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=1825))]
     days: u32,
@@ -79,12 +82,12 @@ fn service(text: &str) -> Result<Service, String> {
 
 /// Runs `init`.
 pub(crate) async fn run(init: Init) -> CommandResult {
-    let Init { server, datacenter, primary, client, service, upstream, prometheus, days, folder } = init;
+    let Init { server, datacenter, primary, client, service, upstream, prometheus, renew, days, folder } = init;
     let (client, service) = (
         single(client, "-client", "run the command for each host")?,
         single(service, "-service", "a sidecar stands for one service")?,
     );
-    let adds = client.is_some() || prometheus;
+    let adds = client.is_some() || prometheus || renew;
     let folder =
         folder.unwrap_or_else(|| if adds && Path::new(MANAGEMENT_TOKEN).exists() { "." } else { "cluster" }.into());
     if !adds {
@@ -94,6 +97,9 @@ pub(crate) async fn run(init: Init) -> CommandResult {
     }
     let hint = "name the directory that `callboard init` created for the cluster, or run the command in it";
     let cluster = Directory::read(&folder).map_err(|failure| failure.hint(hint))?;
+    if renew {
+        return renewal::run(&cluster, days).await;
+    }
     print_line(match client {
         Some(node) => Host { node, service, upstreams: upstream, days }.add(&cluster).await?,
         None => prometheus::add(&cluster).await?,

@@ -62,6 +62,7 @@ impl Directory {
             }
         }
         addresses.sort();
+        nodes.sort_by_key(|node| node.address);
         let lacking = || Failure::usage(format!("{} has no configuration of a server", folder.display()));
         let datacenter = datacenter.ok_or_else(lacking)?;
         Ok(Directory { path: folder.to_owned(), datacenter, addresses, nodes, ca, management_token })

@@ -2,7 +2,9 @@
 
 use std::net::SocketAddr;
 
-use callboard_cluster::tls::issue::{AuthorityOptions, CertificateOptions, Issued, Role, authority, certificate};
+use callboard_cluster::tls::issue::{
+    AuthorityOptions, CertificateOptions, Issued, Role, authority, certificate, certificate_for,
+};
 use serde_json::json;
 use time::OffsetDateTime;
 use uuid::Uuid;
@@ -63,7 +65,7 @@ impl Cluster {
         ];
         let mut files = Vec::from(common.map(|(name, text)| (name.to_owned(), text)));
         for server in &self.servers {
-            let issued = issue(server, Role::Server, &self.datacenter, self.days, &ca)?;
+            let issued = issue(server, Role::Server, &self.datacenter, self.days, &ca, None)?;
             let others = self.servers.iter().filter(|other| other.name != server.name);
             let others: Vec<_> = others.map(|other| SocketAddr::new(other.address, GOSSIP_PORT)).collect();
             let configuration = format!(
@@ -113,8 +115,15 @@ impl Cluster {
     }
 }
 
-/// Issues the certificate of a node.
-pub(super) fn issue(node: &Node, role: Role, datacenter: &str, days: u32, ca: &Issued) -> Result<Issued, Failure> {
+/// Issues the certificate of a node, for its `key` or else a new one.
+pub(super) fn issue(
+    node: &Node,
+    role: Role,
+    datacenter: &str,
+    days: u32,
+    ca: &Issued,
+    key: Option<&str>,
+) -> Result<Issued, Failure> {
     let options = CertificateOptions {
         role,
         datacenter: datacenter.to_owned(),
@@ -125,6 +134,9 @@ pub(super) fn issue(node: &Node, role: Role, datacenter: &str, days: u32, ca: &I
         days,
         revocation_list: None,
     };
-    let issued = certificate(&options, ca, OffsetDateTime::now_utc());
+    let issued = match key {
+        Some(key) => certificate_for(key, &options, ca, OffsetDateTime::now_utc()),
+        None => certificate(&options, ca, OffsetDateTime::now_utc()),
+    };
     issued.map_err(|error| Failure::caused_by(Kind::Failed, "signing a certificate", &error))
 }

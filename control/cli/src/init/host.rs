@@ -104,7 +104,7 @@ Copy the directory to {address}, and run there:
 
     async fn agent_files(&self, cluster: &Directory, addition: &mut Addition) -> Result<Vec<(&str, String)>, Failure> {
         let (Node { name, address }, datacenter) = (&self.node, &cluster.datacenter);
-        let issued = issue(&self.node, Role::Client, datacenter, self.days, &cluster.ca)?;
+        let issued = issue(&self.node, Role::Client, datacenter, self.days, &cluster.ca, None)?;
         let identity = json!({"NodeIdentities": [{"NodeName": name, "Datacenter": datacenter}]});
         let agent_token = addition.token(format!("Agent of {name}.{datacenter}"), identity);
         let template = json!({"TemplatedPolicies": [{"TemplateName": "builtin/dns"}]});

@@ -7,5 +7,6 @@ mod directory;
 mod files;
 mod host;
 mod prometheus;
+mod renewal;
 
 pub(crate) use command::{Init, run};

@@ -14,7 +14,7 @@ use serde_json::Value;
 use crate::check_output::fill_outputs;
 use crate::client::{Api, Target, decode};
 use crate::error::{Failure, Kind};
-use crate::sight::Sight;
+use crate::sight::{Sight, Source as _};
 
 /// Reads the config entries that clients follow. Also returns whether some may be missing.
 ///

@@ -1,11 +1,11 @@
 //! The flags and exit codes of `status`.
 
+use callboard_node::problems::{Report, Sight, gather, judge};
 use clap::Args;
 
-use super::facts;
-use super::judge::judge;
-use super::report::Report;
 use super::screen::screen;
+use crate::certificate::presented;
+use crate::check_output::fill_outputs;
 use crate::client::ClientFlags;
 use crate::error::{CommandResult, Failure, PARTLY_SEEN, PROBLEMS_FOUND};
 use crate::flags::ShapeFlag;
@@ -20,7 +20,7 @@ use crate::output::write;
 Exit codes:
   0  nothing is critical; there may be warnings
   6  no agent responds
-  8  something is critical: no leader, a failed member or link, a critical check, failing calls, an expired certificate
+  8  something is critical, such as a failed member or check, failing calls, an expired certificate, a full registry
   9  nothing critical was seen, but the token may not see everything
 
 Examples:
@@ -40,7 +40,14 @@ pub(crate) struct Status {
 /// # Errors
 /// If no agent responds.
 pub(crate) async fn examine(flags: &ClientFlags) -> Result<Report, Failure> {
-    Ok(judge(&Box::pin(facts::gather(flags)).await?))
+    let api = flags.api()?;
+    api.require_own_datacenter("examining a cluster").await?;
+    let mut facts = Box::pin(gather(&api)).await?;
+    fill_outputs(&api, facts.checks.iter_mut().filter_map(Sight::value_mut).flatten()).await?;
+    for server in api.client.servers().iter().filter(|server| server.is_https()) {
+        facts.certificates.push((server.authority().to_owned(), presented(&flags.settings_or_env(), server).await));
+    }
+    Ok(judge(&facts))
 }
 
 /// Prints the report.

@@ -1,8 +1,8 @@
 //! Prints the report as text.
 
-use super::report::{Calls, Report};
+use callboard_node::problems::{Calls, Report, Severity};
+
 use crate::datacenter;
-use crate::problem::Severity;
 use crate::terminal::{Cell, Terminal, Tone};
 
 /// The maximum number of rows of a table, so that everything fits on a screen.
@@ -21,6 +21,9 @@ pub(super) fn screen(report: &Report, terminal: &Terminal) -> String {
         vec![Cell::new(tone, word), problem.subject.clone().into(), problem.text.clone().into()]
     });
     section(&mut out, terminal, "Needs attention", &[], problems.collect());
+    if let Some(first) = report.problems.first() {
+        out.push_str(&terminal.table(2, &[vec![Cell::new(Tone::Faint, "next step"), first.remedy.clone().into()]]));
+    }
     let servers = report.servers.iter().map(|server| {
         let tone = if server.status == "alive" { Tone::Plain } else { Tone::Bad };
         let behind = server.behind.map_or_else(|| "?".to_owned(), |entries| format!("{entries} entries"));

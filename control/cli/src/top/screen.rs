@@ -1,9 +1,9 @@
 //! The metrics of `top` as text.
 
+use callboard_node::text::success_rate::success_rate;
 use callboard_node::traffic::{Figures, TrafficReport, cause_words};
 use clap::ValueEnum;
 
-use crate::success_rate::success_rate;
 use crate::terminal::{Cell, Terminal, Tone};
 
 /// From this share of failed calls on, the success rate is red.

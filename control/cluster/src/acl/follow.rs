@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use callboard_proto::api::query::Consistency;
 use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
@@ -26,6 +27,7 @@ pub async fn follow_leader(acl: Arc<Acl>, cluster: Cluster, stop: CancellationTo
         let answer = match (leads, &leader) {
             (true, _) => Some(LeaderRules::Own),
             (false, None) => None,
+            (false, Some(_)) if !acl.is_informed() && !has_caught_up(&cluster, &stop).await => None,
             (false, Some(_)) => match cluster.leader_access_rules().await {
                 Ok(rules) => Some(rules.map_or(LeaderRules::Own, LeaderRules::Are)),
                 Err(error) => {
@@ -48,4 +50,8 @@ pub async fn follow_leader(acl: Arc<Acl>, cluster: Cluster, stop: CancellationTo
             () = tokio::time::sleep(if answer.is_some() { INTERVAL } else { RETRY }) => {}
         }
     }
+}
+
+async fn has_caught_up(cluster: &Cluster, stop: &CancellationToken) -> bool {
+    matches!(stop.run_until_cancelled(cluster.query(Consistency::Leader)).await, Some(Ok(_)))
 }

@@ -16,6 +16,7 @@ use callboard_proto::text::Text;
 use callboard_registry::{AclTopic, Registry};
 use parking_lot::RwLock;
 use quick_cache::sync::Cache;
+use tokio_util::sync::CancellationToken;
 use tracing::error;
 
 use super::access::{Access, Rights};
@@ -28,6 +29,8 @@ use crate::Cluster;
 const CACHED_MAX: usize = 8192;
 /// The maximum number of parsed policies in the cache.
 const PARSED_MAX: usize = 4096;
+/// How long a request waits for the first contact with a leader: less than a DNS lookup may take.
+const LEADER_WAIT: Duration = Duration::from_millis(1500);
 
 /// Settings of access control.
 #[derive(Debug, Clone, Default)]
@@ -65,6 +68,10 @@ pub struct UnknownToken;
 pub struct Acl {
     settings: AclSettings,
     leader: RwLock<LeaderRules>,
+    /// Cancelled when this node has first caught up with a leader and its settings.
+    informed: CancellationToken,
+    /// A token that only this process knows, and its hash.
+    own_reader: (Secret, SecretHash),
     /// Shows whether the cluster has tokens, until the leader has responded.
     cluster: Option<Cluster>,
     anonymous: SecretHash,
@@ -103,8 +110,11 @@ impl Acl {
     }
 
     fn with_tokens(settings: AclSettings, tokens: AgentTokens) -> Acl {
+        let reader = Secret::new(&uuid::Uuid::new_v4().to_string());
         Acl {
             settings,
+            informed: CancellationToken::new(),
+            own_reader: (reader.clone(), reader.hash()),
             leader: RwLock::default(),
             cluster: None,
             anonymous: sha256(ANONYMOUS_SECRET.as_bytes()),
@@ -143,6 +153,32 @@ impl Acl {
     /// Records the leader's settings.
     pub fn set_leader_rules(&self, rules: LeaderRules) {
         *self.leader.write() = rules;
+        self.informed.cancel();
+    }
+
+    /// Whether this node has caught up with a leader since its start. Until then, what it lacks may exist.
+    #[must_use]
+    pub fn is_informed(&self) -> bool {
+        *self.leader.read() != LeaderRules::Unknown
+    }
+
+    /// Waits briefly for [`Self::is_informed`], and returns it.
+    pub async fn until_informed(&self) -> bool {
+        self.is_informed() || Box::pin(tokio::time::timeout(LEADER_WAIT, self.informed.cancelled())).await.is_ok()
+    }
+
+    /// Whether this node denies by default only because it does not know the leader's settings yet.
+    #[must_use]
+    pub fn denies_provisionally(&self) -> bool {
+        !self.is_informed()
+            && self.fallback() == Fallback::Deny
+            && !(self.settings.enabled && self.settings.fallback == Fallback::Deny)
+    }
+
+    /// A token with which this process reads everything at its own API. Towards other nodes it is anonymous.
+    #[must_use]
+    pub fn own_reader(&self) -> &Secret {
+        &self.own_reader.0
     }
 
     /// The settings that apply: this node's own and the leader's, whichever allow less.
@@ -158,7 +194,7 @@ impl Acl {
             LeaderRules::Own => own,
             LeaderRules::Are(rules) => own.and(rules),
             LeaderRules::Unknown => {
-                if self.cluster.as_ref().is_some_and(Cluster::is_guarded) {
+                if self.cluster.as_ref().is_some_and(|cluster| cluster.is_guarded() && !cluster.is_leader()) {
                     own.and(AccessRules::CLOSED)
                 } else {
                     own
@@ -189,7 +225,11 @@ impl Acl {
     /// or the anonymous one.
     #[must_use]
     pub fn token_of(&self, given: Option<&Secret>) -> Secret {
-        given.cloned().unwrap_or_else(|| self.tokens.effective(TokenUse::Default))
+        match given {
+            Some(token) if same(&token.hash(), &self.own_reader.1) => Secret::new(ANONYMOUS_SECRET),
+            Some(token) => token.clone(),
+            None => self.tokens.effective(TokenUse::Default),
+        }
     }
 
     /// The token of this node's own requests.
@@ -270,7 +310,18 @@ impl Acl {
     #[must_use]
     pub fn knows(&self, registry: &Registry, token: &Secret) -> bool {
         let hash = token.hash();
-        registry.acl_token_of(&hash).is_some() || self.recovers(&hash) || same(&hash, &self.anonymous)
+        registry.acl_token_of(&hash).is_some() || self.has_no_row(&hash)
+    }
+
+    /// Whether a token has a row in the registry.
+    #[must_use]
+    pub fn is_stored(registry: &Registry, token: &Secret) -> bool {
+        registry.acl_token_of(&token.hash()).is_some()
+    }
+
+    /// Whether the hash belongs to a token that is valid without a row in the registry.
+    fn has_no_row(&self, hash: &SecretHash) -> bool {
+        self.recovers(hash) || same(hash, &self.anonymous) || same(hash, &self.own_reader.1)
     }
 
     /// Whether the hash belongs to the recovery token, with which an operator may act without a leader.
@@ -353,8 +404,7 @@ impl Acl {
             roles: registry.acl_index(AclTopic::Roles),
         };
         let token = registry.acl_token_of(&hash).filter(|token| same(&token.secret, &hash));
-        let recovers = self.recovers(&hash);
-        if token.is_none() && !recovers && !same(&hash, &self.anonymous) {
+        if token.is_none() && !self.has_no_row(&hash) {
             return Err(UnknownToken);
         }
         let fits = |kept: &CachedRights| {
@@ -371,7 +421,12 @@ impl Acl {
             None => {
                 let rights = Arc::new(match token {
                     Some(token) => self.find(registry, token),
-                    None if recovers => self.recovery(),
+                    None if self.recovers(&hash) => self.recovery(),
+                    None if same(&hash, &self.own_reader.1) => self.rights(
+                        ANONYMOUS.into(),
+                        Authority::of([&templates::reading_everything()], Fallback::Deny),
+                        None,
+                    ),
                     None => self.rights(ANONYMOUS.into(), Authority::of([], rules.fallback()), None),
                 });
                 self.kept.insert(hash, CachedRights { stamp, token: token.cloned(), rights: rights.clone() });

@@ -52,11 +52,11 @@ pub(crate) async fn run(cluster: Cluster, stop: CancellationToken) {
     while let Some(Ok(())) = stop.run_until_cancelled(changes.changed()).await {
         error!("the registry of this node differs from the leader's; not serving until it has the leader's copy");
         cluster.hub.abandon();
-        cluster.gossip.state_diverged(true).await;
+        cluster.gossip.announce(|stated| stated.diverged = true).await;
         if !matches!(stop.run_until_cancelled(changes.wait_for(|diverged| !diverged)).await, Some(Ok(_))) {
             return;
         }
         info!("this node has taken the leader's copy of the registry; serving again");
-        cluster.gossip.state_diverged(false).await;
+        cluster.gossip.announce(|stated| stated.diverged = false).await;
     }
 }

@@ -74,9 +74,22 @@ impl Gossip {
         self.statements.update(|before| Statement { kept, ..before });
     }
 
-    /// States whether the registry of this node differs from the leader's, and tells the servers at once.
-    pub(crate) async fn state_diverged(&self, diverged: bool) {
-        self.statements.update(|before| Statement { diverged, ..before });
+    /// Changes what this node states. If that is news, it tells the servers at once, and a server tells every member.
+    pub(crate) async fn announce(&self, change: impl FnOnce(&mut Statement)) {
+        let mut is_news = false;
+        self.statements.update(|before| {
+            let mut after = before.clone();
+            change(&mut after);
+            is_news = after != before;
+            after
+        });
+        if is_news {
+            self.repeat_statement().await;
+        }
+    }
+
+    /// Sends the statement of this node to the recipients of [`Self::announce`].
+    pub(crate) async fn repeat_statement(&self) {
         // An error means that the node is stopping.
         let _ = self.request(TaskRequest::SendStatement).await;
     }

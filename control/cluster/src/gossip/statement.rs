@@ -33,6 +33,12 @@ pub struct Statement {
     pub reads: u32,
     /// Whether the member has stopped serving, because its registry differs from the leader's.
     pub diverged: bool,
+    /// Whether the member was told to stop, so that its silence means that it has left.
+    pub terminated: bool,
+    /// How full its registry is: 100 at the quota, 80 near it, otherwise 0.
+    pub quota_percent: u8,
+    /// The beginning and the end of its certificate that expires first, in seconds since 1970.
+    pub certificate: Option<(i64, i64)>,
 }
 
 /// A statement in transit. It stays encoded, so that members also forward fields that only later releases can read.
@@ -172,7 +178,8 @@ mod tests {
     #[test]
     fn statements_of_later_releases_are_passed_on_and_read_as_far_as_they_are_known() {
         let statements = Statements::new(1, 1);
-        let later = postcard::to_allocvec(&("c", "9.1.0", 5u64, true, 7u32, false, 8u32)).unwrap();
+        let later =
+            postcard::to_allocvec(&("c", "9.1.0", 5u64, true, 7u32, false, false, 0u8, None::<u8>, 8u32)).unwrap();
         let row = Row { raft_id: 2, revision: 1, statement: later };
         statements.receive(&encode(&[&row]));
         let expected = Statement {
@@ -181,7 +188,7 @@ mod tests {
             kept: 5,
             observes: true,
             reads: 7,
-            diverged: false,
+            ..Statement::default()
         };
         assert_eq!(statements.of(2), Some(expected.clone()));
         let earlier = postcard::to_allocvec(&("c", "9.1.0", 5u64)).unwrap();

@@ -239,8 +239,9 @@ impl GossipTask {
             }
             TaskRequest::Broadcast(broadcast) => self.broadcast(broadcast),
             TaskRequest::SendStatement => {
-                let servers = self.foca.iter_members().map(|member| member.id()).filter(|member| member.is_server());
-                self.statement_to.extend(servers.map(|server| server.gossip));
+                let (members, is_server) =
+                    (self.foca.iter_members().map(|it| it.id()), self.foca.identity().is_server());
+                self.statement_to.extend(members.filter(|it| is_server || it.is_server()).map(|it| it.gossip));
             }
             TaskRequest::AnnounceLeave(answer) => {
                 self.leaving = true;

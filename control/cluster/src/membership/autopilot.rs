@@ -3,7 +3,8 @@
 //! A learner becomes a voter when it has been up for the stabilization time and is close to the end of the leader's
 //! log. A voter whose node returned under another identity, because it lost its data, is removed at once while a majority
 //! is up: it can never vote again. A failed voter is removed only if cleanup is enabled and enough voters remain up: a
-//! majority of the present voters, and the configured minimum. One change at a time; the caller asks again after each.
+//! majority of the present voters, and at least the expected number. A server that reboots therefore keeps its vote until
+//! another one replaces it. One change at a time; the caller asks again after each.
 
 use std::collections::HashMap;
 use std::time::Instant;
@@ -11,7 +12,10 @@ use std::time::Instant;
 use callboard_consensus::{Peer, Status};
 use callboard_registry::AutopilotSettings;
 
-use crate::gossip::{Member, MemberList, MemberStatus};
+use crate::gossip::{Member, MemberList, MemberRole, MemberStatus};
+
+/// The smallest number of voters that tolerates a failure.
+const TOLERANT: u64 = 3;
 
 /// A change of the Raft cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -49,7 +53,11 @@ pub(crate) fn next_action(
     if !settings.cleanup {
         return None;
     }
-    let enough = quorum && (status.voters.len() as u64) > settings.voters_min;
+    let expected = status.voters.iter().filter_map(|voter| match members.by_raft_id(voter.id)?.info.role {
+        MemberRole::Server { expect, .. } => Some(u64::from(expect)),
+        MemberRole::Client => None,
+    });
+    let enough = quorum && (status.voters.len() as u64) > expected.fold(settings.voters_min.max(TOLERANT), u64::max);
     status.voters.iter().filter(|_| enough).find_map(|voter| {
         let member = members.by_raft_id(voter.id)?;
         let failed = member.status == MemberStatus::Failed && stable(member.since);
@@ -102,12 +110,16 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_voter_is_removed_only_while_a_majority_is_up() {
-        let up = MemberList::of(&[("s1", 1, true), ("s2", 2, true), ("s3", 3, true)]);
+    fn a_failed_voter_is_removed_only_after_its_replacement_and_while_a_majority_is_up() {
+        let up = MemberList::of(&[("s1", 1, true), ("s2", 2, true), ("s3", 3, true), ("s4", 4, true)]);
         let one_down = up.clone().failing(&["s3"]);
         let two_down = up.clone().failing(&["s2", "s3"]);
         let later = Instant::now() + AutopilotSettings::default().stabilization;
-        let voters = status(&[1, 2, 3], &[], 0);
+        assert_eq!(
+            next_action(&status(&[1, 2, 3], &[], 0), &one_down, &AutopilotSettings::default(), &[], later),
+            None
+        );
+        let voters = status(&[1, 2, 3, 4], &[], 0);
         assert_eq!(next_action(&voters, &up, &AutopilotSettings::default(), &[], later), None);
         assert_eq!(
             next_action(&voters, &one_down, &AutopilotSettings::default(), &[], Instant::now()),
@@ -120,7 +132,7 @@ mod tests {
             next_action(
                 &voters,
                 &one_down,
-                &AutopilotSettings { voters_min: 3, ..AutopilotSettings::default() },
+                &AutopilotSettings { voters_min: 4, ..AutopilotSettings::default() },
                 &[],
                 later
             ),
@@ -137,7 +149,7 @@ mod tests {
             None
         );
         // A voter that gossip does not list counts as unknown, not as failed.
-        let unheard = MemberList::of(&[("s1", 1, true), ("s2", 2, true)]);
+        let unheard = MemberList::of(&[("s1", 1, true), ("s2", 2, true), ("s4", 4, true)]);
         assert_eq!(next_action(&voters, &unheard, &AutopilotSettings::default(), &[], later), None);
     }
 

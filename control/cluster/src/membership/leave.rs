@@ -64,6 +64,15 @@ impl Cluster {
         }
     }
 
+    /// Has the leader remove this node once gossip finds it down. A node that starts again before that keeps its services.
+    pub async fn leave_unless_restarted(&self) {
+        // Twice, because a datagram may get lost.
+        self.gossip.announce(|stated| stated.terminated = true).await;
+        tokio::time::sleep(LINGER / 2).await;
+        self.gossip.repeat_statement().await;
+        tokio::time::sleep(LINGER / 2).await;
+    }
+
     /// Hands leadership over before a planned stop, so that writes go on without an election.
     pub async fn hand_over(&self) {
         if !self.is_leader() || self.status.borrow().voters.len() <= 1 {

@@ -157,6 +157,11 @@ async fn reconcile(cluster: &Cluster, member: &Member, seen_for: Duration) -> bo
         }
         MemberStatus::Leaving => true,
         MemberStatus::Failed | MemberStatus::Left if local => true,
+        MemberStatus::Failed
+            if cluster.gossip.statement(member.info.raft_id).is_some_and(|stated| stated.terminated) =>
+        {
+            succeeded(cluster.force_leave(&member.info.name, false).await, "removing a stopped member failed; retrying")
+        }
         MemberStatus::Failed => fail(cluster, &member.name).await,
         MemberStatus::Left => remove(cluster, &member.info).await,
     }

@@ -17,6 +17,7 @@ use super::settings::{Purpose, TlsError, TlsSettings};
 /// Built from the files at one moment.
 struct Current {
     roots: Arc<[CertificateDer<'static>]>,
+    own: Option<CertificateDer<'static>>,
     pub(super) server: Arc<ServerConfig>,
     pub(super) client: Arc<ClientConfig>,
     /// As `client`, for peers whose certificates do not have the servers' name.
@@ -106,6 +107,10 @@ impl Tls {
         Ok(Reloaded::Exchanged)
     }
 
+    pub(super) fn own_certificate(&self) -> Option<CertificateDer<'static>> {
+        self.current.load().own.clone()
+    }
+
     /// The kind of socket.
     #[must_use]
     pub fn purpose(&self) -> Purpose {
@@ -169,6 +174,7 @@ fn build(purpose: Purpose, settings: &TlsSettings, material: &load::Material) ->
     let any_name = TlsSettings { verify_server_hostname: false, ..settings.clone() };
     Ok(Current {
         roots: material.roots.as_slice().into(),
+        own: material.own.as_ref().and_then(|(chain, _)| chain.first().cloned()),
         to_agents: Arc::new(load::client(purpose, &any_name, material)?),
         server: Arc::new(load::server(purpose, settings, material)?),
         client: Arc::new(load::client(purpose, settings, material)?),

@@ -113,8 +113,21 @@ pub fn certificate(
     authority: &Issued,
     now: OffsetDateTime,
 ) -> Result<Issued, rcgen::Error> {
+    certificate_for(&KeyPair::generate()?.serialize_pem(), options, authority, now)
+}
+
+/// As [`certificate`], for an existing key in PEM.
+///
+/// # Errors
+/// As [`certificate`], and if the key is invalid.
+pub fn certificate_for(
+    key: &str,
+    options: &CertificateOptions,
+    authority: &Issued,
+    now: OffsetDateTime,
+) -> Result<Issued, rcgen::Error> {
     let issuer = Issuer::from_ca_cert_pem(&authority.certificate, super::signing_key::signing_key(&authority.key)?)?;
-    let key = KeyPair::generate()?;
+    let key = super::signing_key::signing_key(key)?;
     let name = format!("{}.{}.{}", options.role.as_str(), options.datacenter, options.domain);
     let mut params = params(&name, options.days, now);
     let node = options.node.iter().map(|node| format!("{node}.{name}"));

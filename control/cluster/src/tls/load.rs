@@ -8,11 +8,12 @@ use std::sync::Arc;
 
 use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::server::{ResolvesServerCertUsingSni, WebPkiClientVerifier};
 use rustls::{ClientConfig, RootCertStore, ServerConfig, SupportedProtocolVersion};
 use twox_hash::XxHash3_64;
 
+use super::certificate::check_renewal;
 use super::issue::Issued;
 use super::settings::{Purpose, TlsError, TlsSettings, TlsVersion};
 use super::verify::{AnyCertificate, AnyName};
@@ -29,7 +30,7 @@ type Own = (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>);
 /// The contents of the files.
 pub(super) struct Material {
     pub(super) roots: Vec<CertificateDer<'static>>,
-    own: Option<Own>,
+    pub(super) own: Option<Own>,
     /// A hash of all bytes that were read.
     pub(super) fingerprint: u64,
 }
@@ -59,11 +60,27 @@ pub(super) fn read(purpose: Purpose, settings: &TlsSettings, issued: Option<&Iss
         (None, Some(cert)) => {
             let key =
                 settings.key_file.as_ref().ok_or_else(|| missing("key_file", "cert_file needs its private key"))?;
-            Some(own(cert, key, &mut hasher)?)
+            let (chain, key) = own(cert, key, &mut hasher)?;
+            let renewal = settings.renewal_file.as_ref().filter(|path| path.exists());
+            let renewal = renewal.map(|path| certificates(path, &mut hasher)).transpose()?;
+            let applies = |new: &Vec<CertificateDer<'_>>| {
+                check_renewal(&new[0], &chain[0]).is_ok() && verify(new, &roots).is_ok()
+            };
+            Some((renewal.filter(applies).unwrap_or(chain), key))
         }
         (None, None) => None,
     };
     Ok(Material { roots, own, fingerprint: hasher.finish() })
+}
+
+/// Checks that a certificate with its intermediates is valid now, and signed by one of the CAs.
+pub(super) fn verify(chain: &[CertificateDer<'_>], roots: &[CertificateDer<'static>]) -> Result<(), String> {
+    let mut store = RootCertStore::empty();
+    store.add_parsable_certificates(roots.iter().cloned());
+    let verifier = WebPkiClientVerifier::builder_with_provider(store.into(), provider()).build();
+    let verifier = verifier.map_err(|_| "this node has no trusted CA to verify it")?;
+    let (own, intermediates) = chain.split_first().ok_or("it is empty")?;
+    verifier.verify_client_cert(own, intermediates, UnixTime::now()).map(drop).map_err(|error| error.to_string())
 }
 
 fn own(cert: &Path, key: &Path, hasher: &mut XxHash3_64) -> Result<Own, TlsError> {

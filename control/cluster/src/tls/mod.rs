@@ -4,9 +4,11 @@
 //! whole, or keeps the old one if the new files are invalid. It opens no socket: the HTTP server and the transport
 //! between nodes ask for the configuration of each connection. [`issue`] creates certificates for `callboard tls`.
 
+mod certificate;
 mod context;
 pub mod issue;
 mod load;
+mod renewal;
 mod settings;
 mod signing_key;
 #[cfg(test)]
@@ -14,7 +16,9 @@ mod tests;
 mod verify;
 mod watch;
 
+pub use certificate::{Certificate, Validity};
 pub use context::{Reloaded, Tls};
+pub use renewal::renew;
 pub use settings::{Purpose, TlsError, TlsSettings, TlsVersion};
 pub use signing_key::signing_key;
-pub use watch::{reload_all, watch};
+pub use watch::{first_to_expire, reload_all, watch};

@@ -27,6 +27,8 @@ pub struct TlsSettings {
     pub min_version: TlsVersion,
     /// Whether clients must present a certificate of a trusted CA.
     pub verify_incoming: bool,
+    /// Where the node keeps a renewal of `cert_file` that it got over HTTP.
+    pub renewal_file: Option<PathBuf>,
     /// Whether servers must present a certificate of a trusted CA.
     pub verify_outgoing: bool,
     /// Whether that certificate must also match the requested name.

@@ -19,7 +19,11 @@ fn an_authority() -> Issued {
 }
 
 fn for_role(role: Role, by: &Issued) -> Issued {
-    let options = CertificateOptions {
+    certificate(&options(role), by, now()).unwrap()
+}
+
+fn options(role: Role) -> CertificateOptions {
+    CertificateOptions {
         role,
         datacenter: "dc1".into(),
         domain: "consul".into(),
@@ -28,8 +32,7 @@ fn for_role(role: Role, by: &Issued) -> Issued {
         addresses: Vec::new(),
         days: 1,
         revocation_list: None,
-    };
-    certificate(&options, by, now()).unwrap()
+    }
 }
 
 /// Writes a CA and a certificate to a directory.
@@ -157,4 +160,33 @@ fn keys_are_not_shown() {
     let tls = loaded(files(folder.path(), &root, &for_role(Role::Server, &root)));
     let shown = format!("{tls:?}");
     assert!(shown.contains("cert.pem") && !shown.contains("PrivateKey") && !shown.contains("BEGIN"), "{shown}");
+}
+
+#[test]
+fn a_renewal_outlasts_a_restart_but_not_a_new_key() {
+    let (folder, root) = (tempfile::tempdir().unwrap(), an_authority());
+    let (first, other) = (for_role(Role::Server, &root), for_role(Role::Server, &root));
+    let renewal_file = Some(folder.path().join("renewed.pem"));
+    let settings = TlsSettings { renewal_file, ..files(folder.path(), &root, &first) };
+    let days_left =
+        |all: &[Arc<Tls>]| (first_to_expire(all).unwrap().not_after - now().unix_timestamp() + 3600) / 86_400;
+    let running = [loaded(settings.clone())];
+    let offer = |of: &Issued, role, days, by: &Issued| {
+        let new = issue::certificate_for(&of.key, &CertificateOptions { days, ..options(role) }, by, now()).unwrap();
+        renew(&running, new.certificate.as_bytes())
+    };
+    offer(&first, Role::Server, 9, &root).unwrap();
+    for (refused, reason) in [
+        (offer(&other, Role::Server, 20, &root), "its key"),
+        (offer(&first, Role::Client, 20, &root), "lacks a name"),
+        (offer(&first, Role::Server, 5, &root), "valid for longer"),
+        (offer(&first, Role::Server, 20, &an_authority()), "BadSignature"),
+    ] {
+        assert!(refused.as_ref().is_err_and(|text| text.contains(reason)), "{refused:?}");
+    }
+    assert_eq!((days_left(&running), days_left(&[loaded(settings.clone())])), (9, 9));
+    offer(&first, Role::Server, 99, &root).unwrap();
+    assert_eq!(days_left(&running), 30, "the CA expires first");
+    files(folder.path(), &root, &other);
+    assert_eq!(days_left(&[loaded(settings)]), 1);
 }

@@ -10,6 +10,7 @@ use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, info, warn};
 
+use super::certificate::Certificate;
 use super::context::{Reloaded, Tls};
 
 /// How often the files are checked.
@@ -29,6 +30,18 @@ pub async fn watch(all: Vec<Arc<Tls>>, stop: CancellationToken) {
             note(tls, result.map_err(|error| describe(&error)), last_problem);
         }
     }
+}
+
+/// Of the certificates of a node and the CAs that have signed them, the one that expires first.
+#[must_use]
+pub fn first_to_expire(all: &[Arc<Tls>]) -> Option<Certificate> {
+    let with_ca = |tls: &Arc<Tls>| {
+        let (own, (roots, _)) = (Certificate::from_der(&tls.own_certificate()?)?, tls.credentials());
+        let issuers =
+            roots.iter().filter_map(|root| Certificate::from_der(root)).filter(|it| it.subject == own.origin.0);
+        Some(issuers.max_by_key(|ca| ca.not_after).filter(|ca| ca.not_after < own.not_after).unwrap_or(own))
+    };
+    all.iter().filter_map(with_ca).min_by_key(|certificate| certificate.not_after)
 }
 
 /// Reloads all certificates now.

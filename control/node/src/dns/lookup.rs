@@ -86,7 +86,11 @@ impl Finder {
             match lookup.map(|lookup| std::mem::replace(&mut search.question.lookup, lookup)) {
                 Some(Lookup::ForeignDatacenter { datacenter }) if datacenter == ALL => search.everywhere().await,
                 Some(Lookup::ForeignDatacenter { datacenter }) => search.elsewhere(&datacenter).await,
-                _ => search.here().await,
+                _ => match (self.acl.is_informed(), search.here().await) {
+                    (is_informed, rows) if is_informed || !rows.is_empty() => rows,
+                    _ if self.acl.until_informed().await => search.here().await,
+                    _ => nothing(FoundIn::Unreachable),
+                },
             }
         };
         tokio::time::timeout(WAIT_MAX, found).await.unwrap_or_else(|_| nothing(FoundIn::Unreachable))

@@ -49,7 +49,8 @@ impl Remote {
         match lookup {
             Lookup::Address(_) | Lookup::Unknown | Lookup::OutsideDomain => false,
             Lookup::ForeignDatacenter { .. } => true,
-            _ => self.finder.cluster.observes(),
+            // Until the first contact with a leader, a name that is not found waits for it.
+            _ => self.finder.cluster.observes() || !(self.finder.acl.is_informed() || self.finder.cluster.is_agent()),
         }
     }
 

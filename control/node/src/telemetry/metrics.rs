@@ -186,11 +186,11 @@ impl Telemetry {
 
     /// The metrics in Prometheus' text format 0.0.4.
     #[must_use]
-    pub fn render(&self, cluster: &Cluster, datacenters: &[DatacenterReport]) -> String {
+    pub fn render(&self, cluster: &Cluster, datacenters: &[DatacenterReport], problems: &Series) -> String {
         self.state.read(cluster, &self.dns);
         let mut text = String::with_capacity(16 * 1024);
-        let remote = encode_registry(&mut text, &super::datacenters::series(datacenters));
-        if remote.and_then(|()| encode_registry(&mut text, &self.series)).is_err() {
+        let all = [&super::datacenters::series(datacenters), problems, &self.series];
+        if all.into_iter().try_for_each(|series| encode_registry(&mut text, series)).is_err() {
             // Writing to a String cannot fail; if it did, the operator would see this line.
             let _ = writeln!(text, "# encoding failed");
         }

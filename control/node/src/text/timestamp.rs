@@ -13,6 +13,11 @@ pub fn rfc3339(seconds: i64) -> Text {
     format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}Z").into()
 }
 
+/// Whole seconds, as in `2m5s`.
+pub fn age(seconds: f64) -> String {
+    callboard_proto::duration::GoDuration((seconds.round() * 1e9) as i64).to_string()
+}
+
 #[cfg(test)]
 mod tests {
     use super::rfc3339;

@@ -34,8 +34,8 @@ pub use outcome::{Outcome, Refusal};
 pub use query::{QueryBody, QueryCommand};
 pub use registration::{Missing, NodeUpdate, Prune, Registration};
 pub use release::{
-    ADDRESS_COMMANDS, DECISION_COMMANDS, NEWEST_COMMANDS, REPLICATION_COMMANDS, SECRET_COMMANDS, entry_beginning,
-    known_entry,
+    ADDRESS_COMMANDS, DECISION_COMMANDS, NEWEST_COMMANDS, REPLICATION_COMMANDS, RISING_INDEX_COMMANDS, SECRET_COMMANDS,
+    entry_beginning, known_entry,
 };
 pub(crate) use restore::RESTORE_RELEASED_MAX;
 pub use restore::{PIECE_MAX, Piece, RESTORE_MAX, RestoreCommand};

@@ -16,12 +16,15 @@ pub const DECISION_COMMANDS: u32 = 2;
 pub const ADDRESS_COMMANDS: u32 = 3;
 /// The number of [`Command::Replicate`].
 pub const REPLICATION_COMMANDS: u32 = 4;
+/// The number of [`RestoreCommand::FinishAbove`].
+pub const RISING_INDEX_COMMANDS: u32 = 5;
 /// The number of the newest commands that this release reads.
-pub const NEWEST_COMMANDS: u32 = REPLICATION_COMMANDS;
+pub const NEWEST_COMMANDS: u32 = RISING_INDEX_COMMANDS;
 /// The releases that added the commands, in the order of their numbers. Each number needs a name of its own: a member skips
 /// an entry that it cannot read if it knows the name. A new name is the version of the workspace, raised in the same
 /// change. Stored logs fix the first four names, although release 0.3.1 reads all of them.
-const RELEASES: [&[u8]; NEWEST_COMMANDS as usize] = [b"\x050.4.0", b"\x050.5.0", b"\x050.3.1", b"\x090.3.1+wan"];
+const RELEASES: [&[u8]; NEWEST_COMMANDS as usize] =
+    [b"\x050.4.0", b"\x050.5.0", b"\x050.3.1", b"\x090.3.1+wan", b"\x050.6.0"];
 
 /// The first bytes of an entry: its format, after the mark and the release's name if not every release can read it.
 #[must_use]
@@ -46,6 +49,7 @@ fn number(command: &Command) -> Option<u32> {
         Command::Decide(_) => Some(DECISION_COMMANDS),
         Command::KeepAddresses(_) => Some(ADDRESS_COMMANDS),
         Command::Replicate(_) => Some(REPLICATION_COMMANDS),
+        Command::Restore(RestoreCommand::FinishAbove { .. }) => Some(RISING_INDEX_COMMANDS),
         Command::Restore(RestoreCommand::Begin { size, .. }) => {
             (*size > RESTORE_RELEASED_MAX).then_some(ADDRESS_COMMANDS)
         }

@@ -36,6 +36,11 @@ pub enum RestoreCommand {
         /// The id of the restore.
         id: Text,
     },
+    /// As `Finish`, but every index that a reader can see ends above those of the present state.
+    FinishAbove {
+        /// The id of the restore.
+        id: Text,
+    },
 }
 
 /// Bytes of a state, which may contain secrets and are not printed.

@@ -151,6 +151,7 @@ pub(super) const REQUESTS: &[(&str, &str, &str, Wait)] = &[
         Never,
     ),
     ("GET", "/v1/xds/rejections", "", Never),
+    ("GET", "/v1/status/problems", "", Never),
     ("GET", "/v1/traffic?service=web", "", Never),
     ("GET", "/v1/traffic/timeline?service=web", "", Never),
     ("GET", "/v1/changes", "", Index),

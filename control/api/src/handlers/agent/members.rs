@@ -72,6 +72,12 @@ fn shown(api: &Api, info: &MemberInfo, status: MemberStatus) -> Value {
     if stated.diverged {
         tags["diverged"] = json!("1");
     }
+    if stated.quota_percent > 0 {
+        tags["quota_percent"] = json!(stated.quota_percent.to_string());
+    }
+    if let Some((from, until)) = stated.certificate {
+        (tags["cert_from"], tags["cert_until"]) = (json!(from.to_string()), json!(until.to_string()));
+    }
     match info.role {
         MemberRole::Client => tags["role"] = json!("node"),
         MemberRole::Server { bootstrap, expect } => {

@@ -20,6 +20,8 @@ use crate::route_schema::*;
 
 /// The interval of streamed metrics.
 const NUMBERS_INTERVAL: Duration = Duration::from_secs(1);
+/// The largest certificate with its intermediates, in bytes.
+const CERTIFICATE_MAX: usize = 64 * 1024;
 
 const PROMETHEUS: &[Parameter] = &[parameter(
     "format",
@@ -88,6 +90,14 @@ pub(crate) const ROUTES: &[Route] = &[
             .with(&[LOG])
             .local()
             .returns(Body::Text)],
+    },
+    Route {
+        path: "/v1/agent/certificate",
+        operations: &[put("Renew this node's certificate with one for the same key", |call| Box::pin(renew(call)))
+            .accepts(Body::Bytes)
+            .local()
+            .extension()
+            .returns(Body::Empty)],
     },
     Route {
         path: "/v1/agent/reload",
@@ -216,6 +226,16 @@ fn streamed(payload: ResponseBody, kind: &'static str) -> Response {
     let mut response = Response::new(payload);
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(kind));
     response
+}
+
+async fn renew(call: &mut Call<'_>) -> Result<Response, Failure> {
+    own(call, Level::Write)?;
+    let (all, pem) = (call.api.certificates.clone(), call.body(CERTIFICATE_MAX).await?);
+    match tokio::task::spawn_blocking(move || callboard_cluster::tls::renew(&all, &pem)).await {
+        Ok(Ok(())) => Ok(reply::empty()),
+        Ok(Err(reason)) => Err(Failure::BadRequest(format!("The certificate is refused: {reason}"))),
+        Err(error) => Err(Failure::Refused(error.to_string())),
+    }
 }
 
 async fn reload(call: &Call<'_>) -> Result<Response, Failure> {

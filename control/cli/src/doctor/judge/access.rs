@@ -1,12 +1,12 @@
 //! Judges what the token may do, and whether DNS responds.
 
+use callboard_node::problems::Report;
 use callboard_proto::api::acl::parse_timestamp;
 
 use crate::doctor::dns::Reply;
 use crate::doctor::finding::{Findings, Part};
 use crate::doctor::node::NodeFacts;
 use crate::sight::Sight;
-use crate::status::Report;
 
 const DAY: i64 = 86_400;
 

@@ -1,8 +1,8 @@
 //! Judges the calls that SDKs and sidecars report.
 
+use callboard_node::problems::{Area, Calls, Report, Severity};
+
 use crate::doctor::finding::{Findings, Part};
-use crate::problem::{Area, Severity};
-use crate::status::{Calls, Report};
 
 /// With a named service, the failing calls of another one are only a warning.
 pub(super) fn judge(findings: &mut Findings, report: &Report, service: Option<&str>) {
@@ -14,10 +14,9 @@ pub(super) fn judge(findings: &mut Findings, report: &Report, service: Option<&s
             None => findings.skipped(Part::Calls, "no leader shows traffic summaries"),
         };
     }
-    let subject = service.map(|name| format!("service {name}"));
     for problem in problems {
         let text = format!("{}: {}", problem.subject, problem.text);
-        let is_asked = subject.as_ref().is_none_or(|subject| subject.eq_ignore_ascii_case(&problem.subject));
+        let is_asked = service.is_none_or(|name| name.eq_ignore_ascii_case(&problem.service));
         match problem.severity {
             Severity::Critical if is_asked => findings.failed(Part::Calls, text, problem.remedy.as_str()),
             _ => findings.warning(Part::Calls, text, problem.remedy.as_str()),

@@ -3,11 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use callboard_node::datacenter_report::LinkState;
+use callboard_node::problems::{Area, Kind, Member, Problem, Report, Severity};
 
 use crate::doctor::finding::{Findings, Part};
 use crate::doctor::server::ServerFacts;
-use crate::problem::{Area, Problem, Severity};
-use crate::status::{Member, Report};
+
+const SERVICE_PROBLEMS_MAX: usize = 12;
 
 pub(super) fn judge(findings: &mut Findings, report: &Report, servers: &[ServerFacts]) {
     if let Some(leader) = &report.leader {
@@ -23,30 +24,28 @@ pub(super) fn judge(findings: &mut Findings, report: &Report, servers: &[ServerF
             findings.ok(Part::Cluster, format!("replication from {} is current", row.name));
         }
     }
-    for problem in report.problems.iter().filter(|problem| problem.area == Area::Cluster) {
-        add(findings, Part::Cluster, problem);
+    match &report.snapshots {
+        _ if report.problems.iter().any(|problem| problem.kind == Kind::Snapshots) => {}
+        Some(last) => findings.ok(Part::Cluster, last),
+        None => findings.skipped(Part::Cluster, "no snapshots are scheduled (snapshots.directory), as far as visible"),
     }
-    for problem in report.problems.iter().filter(|problem| problem.area == Area::Mesh) {
-        add(findings, Part::Tls, problem);
+    for problem in &report.problems {
+        match problem.area {
+            Area::Cluster => add(findings, Part::Cluster, problem),
+            // The connection has a finding for the certificate that it meets.
+            Area::Tls if problem.node.is_empty() => {}
+            Area::Tls | Area::Mesh => add(findings, Part::Tls, problem),
+            Area::Services | Area::Calls => {}
+        }
     }
-    let critical = report
-        .problems
-        .iter()
-        .filter(|problem| problem.area == Area::Services && problem.severity == Severity::Critical);
-    match critical.count() {
-        0 => {}
-        count => findings.warning(
-            Part::Cluster,
-            format!("{count} critical problems of services and checks"),
-            "callboard status lists them; callboard doctor SERVICE examines one",
-        ),
+    // A service fails the examination only when it is named.
+    let mut of_services = report.problems.iter().filter(|problem| problem.area == Area::Services);
+    for problem in of_services.by_ref().take(SERVICE_PROBLEMS_MAX) {
+        add(findings, Part::Cluster, &Problem { severity: Severity::Warning, ..problem.clone() });
     }
-    let releases: BTreeSet<&str> =
-        report.servers.iter().map(|server| server.release.as_str()).filter(|release| !release.is_empty()).collect();
-    if releases.len() > 1 {
-        let releases = releases.into_iter().collect::<Vec<_>>().join(", ");
-        let text = format!("the servers run different releases: {releases}");
-        findings.warning(Part::Cluster, text, "finish the upgrade, one server after the other");
+    if let more @ 1.. = of_services.count() {
+        let text = format!("{more} more problems of services and checks");
+        findings.warning(Part::Cluster, text, "callboard status -o json lists them");
     }
     let views: Vec<(&str, &Vec<Member>)> = servers
         .iter()

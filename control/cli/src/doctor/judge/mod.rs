@@ -6,8 +6,6 @@ mod cluster;
 mod connection;
 mod node;
 mod service;
-mod snapshots;
-mod xds;
 
 use std::time::SystemTime;
 
@@ -29,10 +27,6 @@ pub(super) fn judge(facts: &Facts) -> Findings {
     }
     if let Some(node) = &facts.node {
         node::judge(&mut findings, node);
-        snapshots::judge(&mut findings, node);
-        if let Some(rejections) = &node.rejections {
-            xds::judge(&mut findings, rejections);
-        }
     }
     if let Some(service) = &facts.service {
         service::judge(&mut findings, service);

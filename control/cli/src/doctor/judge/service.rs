@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::net::IpAddr;
 
+use callboard_node::problems::missing_heartbeats;
 use callboard_proto::CheckStatus;
 use callboard_proto::check::AggregatedStatus;
 
@@ -86,7 +87,8 @@ fn instance(findings: &mut Findings, instance: &Instance) {
     }
     for check in entry.checks.iter().filter(|check| check.status == CheckStatus::Critical) {
         let text = format!("{label}: check {} is critical: {}", check.name, first_line(&check.output));
-        findings.failed(Part::Service, text, "look at the log of the application, or correct the check");
+        let remedy = missing_heartbeats(check).unwrap_or("look at the log of the application, or correct the check");
+        findings.failed(Part::Service, text, remedy);
     }
 }
 

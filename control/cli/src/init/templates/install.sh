@@ -27,7 +27,8 @@ for unit in *.service; do
 done
 if [ -e sidecar.toml ]; then
   install --backup=numbered -m 644 sidecar.toml /etc/callboard
-  install --backup=numbered -m 600 sidecar.token /etc/callboard
+  groupadd --system --force callboard-token
+  install --backup=numbered -g callboard-token -m 640 sidecar.token /etc/callboard
   install --backup=numbered -D -m 644 token.conf /etc/systemd/system/callboard-sidecar.service.d/token.conf
   callboard-sidecar check --config /etc/callboard/sidecar.toml
 fi

@@ -3,8 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
 
-use callboard_node::datacenter_report::DatacenterReport;
-use callboard_node::traffic::TrafficReport;
+use callboard_cluster::tls::Certificate;
 use callboard_proto::api::connect::CaRoots;
 use callboard_proto::api::health::{HealthCheck, ServiceEntry};
 use callboard_proto::api::operator::AutopilotHealth;
@@ -13,19 +12,20 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
+use super::sight::{Sight, Source};
 use super::{calls, datacenters};
-use crate::certificate::{Certificate, presented};
-use crate::check_output::fill_outputs;
-use crate::client::{Api, ClientFlags, Target};
-use crate::error::Failure;
-use crate::sight::Sight;
+use crate::api_target::Target;
+use crate::datacenter_report::DatacenterReport;
+use crate::scheduled_snapshots::SnapshotReport;
+use crate::telemetry::RejectionReport;
+use crate::traffic::TrafficReport;
 
 /// How many requests run at the same time.
 const REQUESTS: usize = 8;
 
 /// Everything that a report is made from.
 #[derive(Debug)]
-pub(super) struct Facts {
+pub struct Facts {
     /// The time, in seconds since 1970.
     pub(super) now: i64,
     /// The settings and statistics of the contacted node.
@@ -38,7 +38,7 @@ pub(super) struct Facts {
     /// The leader's view of the servers.
     pub(super) servers: Sight<AutopilotHealth>,
     /// The checks that do not pass.
-    pub(super) checks: [Sight<Vec<HealthCheck>>; 2],
+    pub checks: [Sight<Vec<HealthCheck>>; 2],
     /// All services.
     pub(super) services: Sight<BTreeMap<String, Value>>,
     /// The instances of the services that have a check that does not pass.
@@ -47,10 +47,14 @@ pub(super) struct Facts {
     pub(super) traffic: Option<Sight<TrafficReport>>,
     /// The datacenters; none if there is only one.
     pub(super) datacenters: Option<Sight<Vec<DatacenterReport>>>,
+    /// The leader's scheduled snapshots; none without a leader that reports them.
+    pub(super) snapshots: Option<Sight<SnapshotReport>>,
+    /// What xDS clients have rejected; none if the node does not report it.
+    pub(super) rejections: Option<Sight<RejectionReport>>,
     /// The roots of the service mesh.
     pub(super) roots: Sight<CaRoots>,
-    /// The certificates that the contacted node presents, by address.
-    pub(super) certificates: Vec<(String, Result<Certificate, String>)>,
+    /// The certificates that the contacted node presents, by address. Only a caller over the network adds them.
+    pub certificates: Vec<(String, Result<Certificate, String>)>,
 }
 
 /// Gossip's statuses of a member.
@@ -60,23 +64,25 @@ pub(super) const FAILED: u8 = 4;
 /// A member of the cluster, as gossip knows it.
 #[derive(Debug, Clone, PartialEq, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub(crate) struct Member {
-    pub(crate) name: String,
-    pub(crate) addr: String,
-    pub(crate) port: u16,
-    pub(crate) status: u8,
+pub struct Member {
+    /// The node name.
+    pub name: String,
+    pub(super) addr: String,
+    pub(super) port: u16,
+    pub(super) status: u8,
+    /// What it states about itself.
     #[serde(default)]
-    pub(crate) tags: BTreeMap<String, String>,
+    pub tags: BTreeMap<String, String>,
 }
 
 impl Member {
     /// Whether it is a server.
-    pub(crate) fn is_server(&self) -> bool {
+    pub fn is_server(&self) -> bool {
         self.tags.get("role").is_some_and(|role| role == "consul")
     }
 
     /// Its status as a word.
-    pub(crate) fn status_word(&self) -> &'static str {
+    pub fn status_word(&self) -> &'static str {
         match self.status {
             ALIVE => "alive",
             2 => "leaving",
@@ -87,7 +93,7 @@ impl Member {
     }
 
     /// The address at which other servers reach a server.
-    pub(crate) fn server_address(&self) -> Option<String> {
+    pub fn server_address(&self) -> Option<String> {
         let host = if self.addr.contains(':') { format!("[{}]", self.addr) } else { self.addr.clone() };
         Some(format!("{host}:{}", self.tags.get("port")?))
     }
@@ -96,10 +102,8 @@ impl Member {
 /// Reads the facts.
 ///
 /// # Errors
-/// If the node cannot be reached, or the flags are invalid.
-pub(super) async fn gather(flags: &ClientFlags) -> Result<Facts, Failure> {
-    let api = flags.api()?;
-    api.require_own_datacenter("examining a cluster").await?;
+/// If the node cannot be reached.
+pub async fn gather<S: Source>(api: &S) -> Result<Facts, S::Error> {
     // An unreachable node fails here, once.
     let leader: Sight<String> = api.look(Target::new("/v1/status/leader")).await?;
     let has_leader = leader.value().is_some_and(|leader| !leader.is_empty());
@@ -120,21 +124,18 @@ pub(super) async fn gather(flags: &ClientFlags) -> Result<Facts, Failure> {
         },
         async {
             tokio::try_join!(
-                of_leader(&api, has_leader, "/v1/operator/autopilot/health"),
-                of_leader(&api, has_leader, "/v1/connect/ca/roots"),
-                async { if has_leader { calls::read(&api, REQUESTS).await } else { Ok(None) } },
-                datacenters::read(&api),
+                of_leader(api, has_leader, "/v1/operator/autopilot/health"),
+                of_leader(api, has_leader, "/v1/connect/ca/roots"),
+                async { if has_leader { calls::read(api, REQUESTS).await } else { Ok(None) } },
+                datacenters::read(api),
             )
         },
     )?;
-    let mut checks = [critical, warning];
-    fill_outputs(&api, checks.iter_mut().filter_map(Sight::value_mut).flatten()).await?;
-    let unhealthy = unhealthy(&api, &checks).await?;
-    let settings = flags.settings_or_env();
-    let mut certificates = Vec::new();
-    for server in api.client.servers().iter().filter(|server| server.is_https()) {
-        certificates.push((server.authority().to_owned(), presented(&settings, server).await));
-    }
+    let (checks, schedule) = ([critical, warning], Target::new("/v1/operator/snapshots"));
+    let (unhealthy, rejections, snapshots) =
+        tokio::try_join!(unhealthy(api, &checks), api.look_if_known(Target::new("/v1/xds/rejections")), async {
+            if has_leader { api.look_if_known(schedule).await } else { Ok(None) }
+        },)?;
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs();
     let now = i64::try_from(now).unwrap_or(i64::MAX);
     Ok(Facts {
@@ -150,12 +151,18 @@ pub(super) async fn gather(flags: &ClientFlags) -> Result<Facts, Failure> {
         traffic,
         datacenters,
         roots,
-        certificates,
+        snapshots,
+        rejections,
+        certificates: Vec::new(),
     })
 }
 
 /// Reads what only the leader knows. Without a leader, a node waits for seconds before it says so.
-async fn of_leader<T: DeserializeOwned>(api: &Api, has_leader: bool, path: &str) -> Result<Sight<T>, Failure> {
+async fn of_leader<T: DeserializeOwned, S: Source>(
+    api: &S,
+    has_leader: bool,
+    path: &str,
+) -> Result<Sight<T>, S::Error> {
     match has_leader {
         true => api.look(Target::new(path)).await,
         false => Ok(Sight::Failed("there is no leader".to_owned())),
@@ -163,17 +170,17 @@ async fn of_leader<T: DeserializeOwned>(api: &Api, has_leader: bool, path: &str)
 }
 
 /// Reads the instances of every service that has, or runs on a node that has, a check that does not pass.
-async fn unhealthy(
-    api: &Api,
+async fn unhealthy<S: Source>(
+    api: &S,
     checks: &[Sight<Vec<HealthCheck>>],
-) -> Result<BTreeMap<String, Sight<Vec<ServiceEntry>>>, Failure> {
+) -> Result<BTreeMap<String, Sight<Vec<ServiceEntry>>>, S::Error> {
     let checks: Vec<&HealthCheck> = checks.iter().filter_map(Sight::value).flatten().collect();
     let mut names: BTreeSet<String> =
         checks.iter().map(|check| check.service.to_string()).filter(|name| !name.is_empty()).collect();
     let nodes: BTreeSet<&str> =
         checks.iter().filter(|check| check.service.as_str().is_empty()).map(|check| check.node.as_str()).collect();
-    let on_nodes =
-        stream::iter(nodes).map(|node| api.look::<Value>(Target::of("/v1/catalog/node/", node))).buffered(REQUESTS);
+    let targets: Vec<Target> = nodes.into_iter().map(|node| Target::of("/v1/catalog/node/", node)).collect();
+    let on_nodes = stream::iter(targets).map(|target| api.look::<Value>(target)).buffered(REQUESTS);
     for node in on_nodes.try_collect::<Vec<_>>().await? {
         let services = node.value().and_then(|node| node["Services"].as_object());
         let service = |instance: &Value| instance["Service"].as_str().map(str::to_owned);

@@ -1,14 +1,13 @@
 //! The calls that SDKs and sidecars report: reads the leader's verdict, and turns it into problems with remedies.
 
-use callboard_node::traffic::{CallProblem, TrafficReport};
 use callboard_proto::api::traffic::FailureCount;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 
+use super::problem::{Kind, Severity};
 use super::report::{Calls, Report};
-use crate::client::{Api, Target};
-use crate::error::Failure;
-use crate::problem::{Area, Severity};
-use crate::sight::Sight;
+use super::sight::{Sight, Source};
+use crate::api_target::Target;
+use crate::traffic::{CallProblem, TrafficReport};
 
 const ROUTE: &str = "/v1/traffic";
 
@@ -16,7 +15,7 @@ const ROUTE: &str = "/v1/traffic";
 ///
 /// # Errors
 /// If the node cannot be reached.
-pub(super) async fn read(api: &Api, requests: usize) -> Result<Option<Sight<TrafficReport>>, Failure> {
+pub(super) async fn read<S: Source>(api: &S, requests: usize) -> Result<Option<Sight<TrafficReport>>, S::Error> {
     let mut seen: Option<Sight<TrafficReport>> = api.look_if_known(Target::new(ROUTE)).await?;
     // A leader of an earlier release has the metrics, but no verdict.
     let Some(traffic) = seen.as_mut().and_then(Sight::value_mut).filter(|traffic| traffic.problems.is_none()) else {
@@ -37,27 +36,15 @@ pub(super) async fn read(api: &Api, requests: usize) -> Result<Option<Sight<Traf
 
 /// Adds the success rate, and a problem for each service whose calls need attention.
 pub(super) fn judge(report: &mut Report, seen: &Sight<TrafficReport>) {
-    match seen {
-        // The cluster works without these metrics.
-        Sight::Failed(reason) => report.add(
-            (Severity::Warning, Area::Calls),
-            "calls",
-            format!("cannot be read: {reason}"),
-            "see the log of the leader: callboard monitor",
-        ),
-        _ => report.note("calls", seen),
-    }
+    report.note_optional("calls", seen);
     let Some(traffic) = seen.value() else { return };
     let (rate, error_share) = traffic.total();
     report.calls = Some(Calls { rate, error_share });
     for problem in traffic.problems.iter().flatten() {
         let severity = if problem.critical { Severity::Critical } else { Severity::Warning };
-        report.add(
-            (severity, Area::Calls),
-            format!("service {}", problem.service),
-            problem.sentence(),
-            remedy(problem),
-        );
+        report
+            .add((severity, Kind::Calls), format!("service {}", problem.service), problem.sentence(), remedy(problem))
+            .of_service(&problem.service);
     }
 }
 

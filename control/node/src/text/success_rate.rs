@@ -1,7 +1,7 @@
 //! The success rate of calls as text, for `top`, `status` and `doctor`.
 
 /// Formats the share of calls that succeeded; none without calls. It is rounded down, so that `100%` means all.
-pub(crate) fn success_rate(rate: f64, error_share: f64) -> Option<String> {
+pub fn success_rate(rate: f64, error_share: f64) -> Option<String> {
     match error_share {
         ..=0.0 => (rate > 0.0).then(|| "100%".to_owned()),
         1.0.. => Some("0%".to_owned()),

@@ -6,15 +6,14 @@ use callboard_proto::api::operator::ServerHealth;
 use callboard_proto::check::{AggregatedStatus, NODE_MAINTENANCE, SERF_HEALTH, SERVICE_MAINTENANCE};
 
 use super::facts::{ALIVE, FAILED, Facts, Member};
+use super::problem::{Kind, Severity};
 use super::report::{Report, Server, Service, Voters};
-use super::{calls, datacenters};
-use crate::certificate::{Certificate, Validity};
-use crate::check_output::first_line;
-use crate::problem::{Area, Severity};
-use crate::sight::Sight;
+use super::sight::Sight;
+use super::{calls, datacenters, upkeep};
+use crate::catalog::explain::first_line;
 
 /// Judges the facts.
-pub(crate) fn judge(facts: &Facts) -> Report {
+pub fn judge(facts: &Facts) -> Report {
     let mut report = Report::default();
     if let Some(node) = facts.node.value() {
         let text = |name: &str| node["Config"][name].as_str().unwrap_or_default().to_owned();
@@ -26,12 +25,12 @@ pub(crate) fn judge(facts: &Facts) -> Report {
     if let Some(seen) = &facts.datacenters {
         datacenters::judge(&mut report, seen);
     }
+    upkeep::judge(&mut report, facts);
     services(&mut report, facts);
     if let Some(traffic) = &facts.traffic {
         calls::judge(&mut report, traffic);
     }
     checks(&mut report, facts);
-    certificates(&mut report, facts);
     report.problems.sort_by_key(|problem| problem.severity);
     report
 }
@@ -51,13 +50,13 @@ fn leader(report: &mut Report, facts: &Facts) {
         }
         Sight::Seen { .. } => {
             let (text, remedy) = no_leader(&report.voters);
-            report.add((Severity::Critical, Area::Cluster), "leader", text, remedy);
+            report.add((Severity::Critical, Kind::Leader), "leader", text, remedy);
         }
         Sight::Denied(_) | Sight::Failed(_) => report.note("the leader", &facts.leader),
     }
     if let Some(alive) = alive.filter(|alive| report.leader.is_some() && known > 2 && *alive == quorum) {
         let text = format!("no further server may fail: {alive} of {known} voters are alive");
-        report.add((Severity::Warning, Area::Cluster), "quorum", text, "start or replace the missing servers");
+        report.add((Severity::Warning, Kind::Quorum), "quorum", text, "start or replace the missing servers");
     }
 }
 
@@ -86,23 +85,27 @@ fn members(report: &mut Report, facts: &Facts) {
         let kind = if member.is_server() { "server" } else { "node" };
         let is_diverged = member.status == ALIVE && member.tags.contains_key("diverged");
         if is_diverged {
-            report.add(
-                (Severity::Critical, Area::Cluster),
-                format!("{kind} {}", member.name),
-                "not serving: its registry differs from the leader's",
-                "it takes the leader's copy by itself; if this lasts, read the leader's log",
-            );
+            report
+                .add(
+                    (Severity::Critical, Kind::Diverged),
+                    format!("{kind} {}", member.name),
+                    "not serving: its registry differs from the leader's",
+                    "it takes the leader's copy by itself; if this lasts, read the leader's log",
+                )
+                .on_node(&member.name);
         }
         if member.status == FAILED {
-            report.add(
-                (Severity::Critical, Area::Cluster),
-                format!("{kind} {}", member.name),
-                format!("down, no response at {}:{}", member.addr, member.port),
-                format!(
-                    "start it, and open its port {} (TCP and UDP); if it is gone: callboard force-leave {}",
-                    member.port, member.name
-                ),
-            );
+            report
+                .add(
+                    (Severity::Critical, Kind::NodeDown),
+                    format!("{kind} {}", member.name),
+                    format!("down, no response at {}:{}", member.addr, member.port),
+                    format!(
+                        "start it, and open its port {} (TCP and UDP); if it is gone: callboard force-leave {}",
+                        member.port, member.name
+                    ),
+                )
+                .on_node(&member.name);
         }
         if member.is_server() {
             let known = health.iter().find(|server| *server.name == *member.name);
@@ -111,12 +114,14 @@ fn members(report: &mut Report, facts: &Facts) {
                     Some(behind) if behind > 0 => format!("too slow: {behind} log entries behind the leader"),
                     _ => "not healthy yet, or too slow to respond to the leader".to_owned(),
                 };
-                report.add(
-                    (Severity::Warning, Area::Cluster),
-                    format!("server {}", member.name),
-                    text,
-                    "wait a minute after a start; otherwise check its disk, its load and port 8300 (TCP)",
-                );
+                report
+                    .add(
+                        (Severity::Warning, Kind::ServerBehind),
+                        format!("server {}", member.name),
+                        text,
+                        "wait a minute after a start; otherwise check its disk, its load and port 8300 (TCP)",
+                    )
+                    .on_node(&member.name);
             }
             report.servers.push(server(member, known, last));
         } else {
@@ -179,12 +184,14 @@ fn services(report: &mut Report, facts: &Facts) {
         let (instances, status) = (entries.len(), worst.map_or("", AggregatedStatus::as_str));
         services.unhealthy.push(Service { name: name.clone(), status, instances, usable });
         if usable == 0 {
-            report.add(
-                (Severity::Critical, Area::Services),
-                format!("service {name}"),
-                format!("none of its {instances} instances can be called"),
-                format!("callboard doctor {name}"),
-            );
+            report
+                .add(
+                    (Severity::Critical, Kind::ServiceDown),
+                    format!("service {name}"),
+                    format!("none of its {instances} instances can be called"),
+                    format!("callboard doctor {name}"),
+                )
+                .of_service(name);
         }
     }
     let services = &mut report.services;
@@ -220,41 +227,26 @@ fn checks(report: &mut Report, facts: &Facts) {
             (true, "") => "callboard maint -disable, at that node".to_owned(),
             (true, instance) => format!("callboard maint -disable -service {instance}, at that node"),
             (false, "") => "look at the node".to_owned(),
-            (false, _) => format!("callboard doctor {}", check.service),
+            (false, _) => {
+                missing_heartbeats(check).map_or_else(|| format!("callboard doctor {}", check.service), Into::into)
+            }
         };
-        report.add((severity, Area::Services), subject, text, remedy);
+        let kind = if is_maintenance { Kind::Maintenance } else { Kind::Check };
+        report
+            .add((severity, kind), subject, text, remedy)
+            .of_service(check.service.as_str())
+            .on_node(check.node.as_str());
     }
     facts.checks.iter().for_each(|checks| report.note("checks", checks));
 }
 
-fn certificates(report: &mut Report, facts: &Facts) {
-    // A node without a service mesh has no roots.
-    let roots = facts.roots.value().map(|roots| roots.roots.as_slice()).unwrap_or_default();
-    let active = roots.iter().filter(|root| root.active).filter_map(|root| Certificate::from_pem(&root.root_cert));
-    for root in active {
-        certificate(report, Area::Mesh, "CA of the service mesh", &root, facts.now);
-    }
-    for (address, presented) in &facts.certificates {
-        match presented {
-            Ok(presented) => certificate(report, Area::Tls, &format!("certificate of {address}"), presented, facts.now),
-            Err(reason) => report.add(
-                (Severity::Warning, Area::Tls),
-                format!("certificate of {address}"),
-                format!("cannot be read: {reason}"),
-                "see the log of the node",
-            ),
-        }
-    }
-}
-
-fn certificate(report: &mut Report, area: Area, subject: &str, certificate: &Certificate, now: i64) {
-    let (severity, text, remedy) = match certificate.validity(now) {
-        Validity::Valid => return,
-        Validity::EndsSoon => (Severity::Warning, format!("expires {}", certificate.end(now)), "replace it before"),
-        Validity::Ended => (Severity::Critical, format!("expired {}", certificate.end(now)), "replace it"),
-        Validity::NotYet => (Severity::Critical, "is not valid yet".to_owned(), "compare the clocks"),
-    };
-    report.add((severity, area), subject, text, remedy);
+/// The remedy for a check whose heartbeats are missing, which says nothing about the application.
+#[must_use]
+pub fn missing_heartbeats(check: &HealthCheck) -> Option<&'static str> {
+    check.output.starts_with("TTL expired").then_some(
+        "no heartbeat arrives: the sidecar or process that sends it has ended, cannot reach its agent, or has a token that was \
+         deleted; its log says which",
+    )
 }
 
 #[cfg(test)]
@@ -286,6 +278,8 @@ mod tests {
             unhealthy: [].into(),
             traffic: None,
             datacenters: None,
+            snapshots: None,
+            rejections: None,
             roots: Sight::Failed("off".into()),
             certificates: Vec::new(),
         }

@@ -1,22 +1,20 @@
 //! Reads and judges the links to other datacenters, their copies and replication.
 
-use callboard_node::datacenter_report::{DatacenterReport, LinkState};
-
+use super::problem::{Kind, Severity};
 use super::report::Report;
-use crate::client::{Api, Target};
-use crate::datacenter::{ROUTE, age};
-use crate::error::Failure;
-use crate::problem::{Area, Severity};
-use crate::sight::Sight;
+use super::sight::{Sight, Source};
+use crate::api_target::Target;
+use crate::datacenter_report::{DatacenterReport, LinkState};
+use crate::text::timestamp::age;
 
 /// The seconds for which a copy may be stale without a warning, since each is stale until its stream has opened.
 const STALE_GRACE: f64 = 10.0;
 
 /// Reads the datacenters; none if there is only one.
-pub(super) async fn read(api: &Api) -> Result<Option<Sight<Vec<DatacenterReport>>>, Failure> {
+pub(super) async fn read<S: Source>(api: &S) -> Result<Option<Sight<Vec<DatacenterReport>>>, S::Error> {
     // The names need no permission.
     let (seen, names) = tokio::try_join!(
-        api.look_if_known::<Vec<DatacenterReport>>(Target::new(ROUTE)),
+        api.look_if_known::<Vec<DatacenterReport>>(Target::new("/v1/operator/datacenters")),
         api.look::<Vec<String>>(Target::new("/v1/catalog/datacenters")),
     )?;
     Ok(seen.filter(|seen| seen.value().map(Vec::len).or(names.value().map(Vec::len)) > Some(1)))
@@ -26,7 +24,7 @@ pub(super) fn judge(report: &mut Report, seen: &Sight<Vec<DatacenterReport>>) {
     report.note("other datacenters", seen);
     for row in seen.value().into_iter().flatten() {
         if let Some((severity, text, remedy)) = link_problem(row) {
-            report.add((severity, Area::Cluster), format!("datacenter {}", row.name), text, remedy);
+            report.add((severity, Kind::Link), format!("datacenter {}", row.name), text, remedy);
         }
         if let Some((lag, error)) =
             row.replication.as_ref().and_then(|state| state.lag_seconds.zip(state.error.as_ref()))
@@ -36,7 +34,7 @@ pub(super) fn judge(report: &mut Report, seen: &Sight<Vec<DatacenterReport>>) {
                 _ => "restore the primary; if it is lost for good: callboard operator datacenter promote -force",
             };
             let text = format!("{} behind {}: {error}", age(lag), row.name);
-            report.add((Severity::Critical, Area::Cluster), "replication", text, remedy);
+            report.add((Severity::Critical, Kind::Replication), "replication", text, remedy);
         }
         report.datacenters.push(row.clone());
     }

@@ -1,0 +1,78 @@
+//! `/v1/status/problems`, and the problems for the metrics: this node judges what its own API shows.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use callboard_cluster::acl::Secret;
+use callboard_node::api_target::Target;
+use callboard_node::problems::{Hidden, Problem, Report, Source, gather, judge};
+use futures_util::future::BoxFuture;
+
+use crate::api::Api;
+use crate::reply::{Failure, Response, json};
+use crate::request::Call;
+use crate::route::{Route, get};
+use crate::route_schema::schema_of;
+
+pub(crate) const ROUTES: &[Route] = &[Route {
+    path: "/v1/status/problems",
+    operations: &[get("List what needs attention, with causes and remedies", |call| Box::pin(list(call)))
+        .returns(schema_of::<Problems>())
+        .extension()],
+}];
+
+/// What needs attention.
+#[derive(serde::Serialize, schemars::JsonSchema)]
+#[serde(rename_all = "PascalCase")]
+struct Problems {
+    /// The problems, critical ones first.
+    problems: Vec<Problem>,
+    /// What could not be judged with this token.
+    hidden: Vec<Hidden>,
+}
+
+/// The API of this node, as a token sees it.
+struct OwnApi<'a> {
+    api: &'a Api,
+    token: Option<&'a Secret>,
+}
+
+impl Source for OwnApi<'_> {
+    type Error = Infallible;
+
+    async fn fetch(&self, target: Target) -> Result<Result<http::Response<Bytes>, String>, Infallible> {
+        let cluster = &self.api.cluster;
+        if target.as_str().starts_with("/v1/connect/ca/")
+            && !cluster.observes()
+            && cluster.registry().ca_active().is_none()
+        {
+            // The read would create the CA.
+            return Ok(Err("there is no CA yet".to_owned()));
+        }
+        Ok((self.api.read_locally)(self.api, target.as_str(), self.token).await.map_err(|error| error.to_string()))
+    }
+}
+
+fn examine<'a>(api: &'a Api, token: Option<&'a Secret>) -> BoxFuture<'a, Report> {
+    Box::pin(async move {
+        let Ok(facts) = gather(&OwnApi { api, token }).await;
+        judge(&facts)
+    })
+}
+
+async fn list(call: &Call<'_>) -> Result<Response, Failure> {
+    call.access()?;
+    let Report { problems, hidden, .. } = examine(call.api, call.token.as_ref()).await;
+    Ok(json(&Problems { problems, hidden }, call.pretty()))
+}
+
+/// All problems, if this node reports them: as the leader, or as a server without one.
+pub(super) async fn for_metrics(api: Arc<Api>) -> Option<Arc<[Problem]>> {
+    let (cluster, own) = (&api.cluster, Arc::clone(&api));
+    let lacks_leader = !cluster.is_agent() && !cluster.is_diverged() && cluster.leader_address().is_empty();
+    if !cluster.is_leader() && !lacks_leader {
+        return None;
+    }
+    api.problems.get(async move { examine(&own, Some(own.acl.own_reader())).await.problems }).await
+}

@@ -1,0 +1,136 @@
+//! Problems that need an operator's attention, with their remedies.
+
+use schemars::JsonSchema;
+use serde::Serialize;
+
+/// How bad a problem is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum Severity {
+    /// Something does not work.
+    Critical,
+    /// Something will not work for long, or not as well as it should.
+    Warning,
+}
+
+/// Where a problem is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum Area {
+    /// The leader, the quorum and the members.
+    Cluster,
+    /// Instances and their checks.
+    Services,
+    /// The calls that SDKs and sidecars report.
+    Calls,
+    /// The certificates of nodes.
+    Tls,
+    /// The CA of the service mesh.
+    Mesh,
+}
+
+/// What is wrong. The name is the label `kind` of the metric.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+#[schemars(rename = "ProblemKind")]
+pub enum Kind {
+    /// There is no leader.
+    Leader,
+    /// No further server may fail.
+    Quorum,
+    /// A member does not respond.
+    NodeDown,
+    /// A server does not keep up with the leader.
+    ServerBehind,
+    /// The registry of a server differs from the leader's.
+    Diverged,
+    /// The servers run different releases.
+    Releases,
+    /// The registry is at or near its quota.
+    Quota,
+    /// Scheduled snapshots are not saved.
+    Snapshots,
+    /// Another datacenter cannot be reached, or its copies are stale.
+    Link,
+    /// Replication from the primary datacenter fails.
+    Replication,
+    /// A certificate of a node or the CA of the mesh expires.
+    Certificate,
+    /// No instance of a service can be called.
+    ServiceDown,
+    /// Calls to a service fail, or callers avoid an instance.
+    Calls,
+    /// An xDS client has rejected its configuration.
+    XdsRejected,
+    /// A check does not pass.
+    Check,
+    /// A node or an instance is in maintenance.
+    Maintenance,
+    /// A part of the state cannot be read.
+    Unreadable,
+}
+
+impl Kind {
+    /// Every kind.
+    pub const ALL: [Kind; 17] = [
+        Kind::Leader,
+        Kind::Quorum,
+        Kind::NodeDown,
+        Kind::ServerBehind,
+        Kind::Diverged,
+        Kind::Releases,
+        Kind::Quota,
+        Kind::Snapshots,
+        Kind::Link,
+        Kind::Replication,
+        Kind::Certificate,
+        Kind::ServiceDown,
+        Kind::Calls,
+        Kind::XdsRejected,
+        Kind::Check,
+        Kind::Maintenance,
+        Kind::Unreadable,
+    ];
+
+    pub(super) fn area(self) -> Area {
+        match self {
+            Kind::Certificate => Area::Tls,
+            Kind::ServiceDown | Kind::Check | Kind::Maintenance => Area::Services,
+            Kind::Calls | Kind::XdsRejected => Area::Calls,
+            _ => Area::Cluster,
+        }
+    }
+}
+
+/// A problem.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, JsonSchema)]
+#[serde(rename_all = "PascalCase")]
+pub struct Problem {
+    /// How bad it is.
+    pub severity: Severity,
+    /// What is wrong.
+    pub kind: Kind,
+    /// Where it is.
+    pub area: Area,
+    /// The affected object: `service web`, for example.
+    pub subject: String,
+    /// The cause.
+    pub text: String,
+    /// What to do.
+    pub remedy: String,
+    /// The affected service; empty if there is none.
+    pub service: String,
+    /// The affected node; empty if there is none.
+    pub node: String,
+}
+
+impl Problem {
+    pub(super) fn of_service(&mut self, service: &str) -> &mut Self {
+        service.clone_into(&mut self.service);
+        self
+    }
+
+    pub(super) fn on_node(&mut self, node: &str) {
+        node.clone_into(&mut self.node);
+    }
+}

@@ -1,0 +1,88 @@
+//! Reads for reports. A report continues when a read is denied or fails.
+
+use bytes::Bytes;
+use callboard_proto::api::meta::FILTERED_BY_ACLS;
+use http::{Response, StatusCode};
+use serde::de::DeserializeOwned;
+
+use crate::api_target::Target;
+
+/// The result of a read.
+#[derive(Debug, Clone, PartialEq)]
+pub enum Sight<T> {
+    /// A response.
+    Seen {
+        /// Its body.
+        value: T,
+        /// Whether rows are missing that the token may not read.
+        is_filtered: bool,
+    },
+    /// The token lacks a permission, which the message names.
+    Denied(String),
+    /// There is no response, for another reason.
+    Failed(String),
+}
+
+impl<T> Sight<T> {
+    /// The response, if there is one.
+    pub fn value(&self) -> Option<&T> {
+        match self {
+            Sight::Seen { value, .. } => Some(value),
+            Sight::Denied(_) | Sight::Failed(_) => None,
+        }
+    }
+
+    /// The response, mutably.
+    pub fn value_mut(&mut self) -> Option<&mut T> {
+        match self {
+            Sight::Seen { value, .. } => Some(value),
+            Sight::Denied(_) | Sight::Failed(_) => None,
+        }
+    }
+}
+
+/// The HTTP API of a node.
+pub trait Source: Sync {
+    /// Why the node cannot be asked at all.
+    type Error: Send;
+
+    /// Sends a GET request. The inner error says why only this request has no response.
+    fn fetch(
+        &self,
+        target: Target,
+    ) -> impl Future<Output = Result<Result<Response<Bytes>, String>, Self::Error>> + Send;
+
+    /// Reads the node's own view, which works without a leader.
+    fn look<T: DeserializeOwned>(&self, target: Target) -> impl Future<Output = Result<Sight<T>, Self::Error>> + Send {
+        async { self.fetch(target.flag("stale", true)).await.map(decode) }
+    }
+
+    /// As [`Self::look`], for a route that Consul and earlier releases lack; `None` if the route is unknown.
+    fn look_if_known<T: DeserializeOwned>(
+        &self,
+        target: Target,
+    ) -> impl Future<Output = Result<Option<Sight<T>>, Self::Error>> + Send {
+        async {
+            let response = self.fetch(target.flag("stale", true)).await?;
+            let is_unknown = response.as_ref().is_ok_and(|response| response.status() == StatusCode::NOT_FOUND);
+            Ok((!is_unknown).then(|| decode(response)))
+        }
+    }
+}
+
+fn decode<T: DeserializeOwned>(response: Result<Response<Bytes>, String>) -> Sight<T> {
+    let (head, body) = match response {
+        Ok(response) => response.into_parts(),
+        Err(reason) => return Sight::Failed(reason),
+    };
+    let text = || String::from_utf8_lossy(&body).trim().to_owned();
+    let is_filtered = head.headers.get(FILTERED_BY_ACLS).is_some_and(|value| value == "true");
+    let seen = || serde_json::from_slice(&body).map(|value| Sight::Seen { value, is_filtered });
+    match head.status {
+        status if status.is_success() => seen().unwrap_or_else(|error| Sight::Failed(error.to_string())),
+        // The server health route responds with 429 if a server is unhealthy.
+        StatusCode::TOO_MANY_REQUESTS => seen().unwrap_or_else(|_| Sight::Failed(text())),
+        StatusCode::FORBIDDEN | StatusCode::UNAUTHORIZED => Sight::Denied(text()),
+        _ => Sight::Failed(text()),
+    }
+}

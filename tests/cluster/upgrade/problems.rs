@@ -1,0 +1,17 @@
+//! An unfinished upgrade is among the problems.
+
+use std::process::Command;
+
+use callboard_tests::binaries;
+use callboard_tests::member::{Member, bootstrapped};
+use callboard_tests::problems::find_everywhere;
+
+#[test]
+#[ignore = "needs the last release and Chromium: cargo verify long upgrade"]
+fn long_servers_of_two_releases_are_reported() {
+    let (dir, released) = (tempfile::tempdir().unwrap(), Command::new(binaries::released("ed799add")));
+    let new = bootstrapped("s1", dir.path());
+    let old = Member::at("127.0.0.1", released, "s2", dir.path(), &["-server"], "{}");
+    old.join(&new);
+    find_everywhere(&[new.http], &["releases"]);
+}
