@@ -2,7 +2,7 @@
 //!
 //! `quickstart` builds a project with the SDK. `packages`, `container` and `fresh_system` install what `cargo debian` builds.
 //! `pages` tries the blocks of every page with `shell`. The tutorials that need more have `first_steps`, `migration` and
-//! `secure_cluster`, which runs on `hosts`.
+//! `secure_cluster`, which runs on a `site` of `hosts`, as the planned changes of `week` do.
 
 mod container;
 mod first_steps;
@@ -14,3 +14,5 @@ mod pages;
 mod quickstart;
 mod secure_cluster;
 mod shell;
+mod site;
+mod week;

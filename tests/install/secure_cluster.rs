@@ -1,21 +1,12 @@
-//! Follows the page about a secure cluster: runs each block of commands on the hosts that its first line names, and compares
-//! the output with the page. Then tries what the page only states.
+//! Follows the page about a secure cluster. Then tries what the page only states.
 
-use std::collections::BTreeMap;
 use std::fs;
-use std::process::Command;
-use std::time::{Duration, Instant};
 
-use callboard_tests::process::succeed;
 use callboard_tests::{binaries, needs};
 
-use crate::hosts::{Host, LIMIT, Switch};
-use crate::pages::page::Page;
-use crate::pages::run::shows;
+use crate::site::{OWN, Site};
 
 const PAGE: &str = "control/docs/secure-cluster.md";
-/// The reader's own computer.
-const OWN: &str = "own";
 /// The other hosts: the directory that the reader copies to each, and its address.
 const HOSTS: [(&str, &str); 8] = [
     ("cluster/s1", "10.0.0.1"),
@@ -27,62 +18,6 @@ const HOSTS: [(&str, &str); 8] = [
     ("cluster-dc2/t1", "10.1.0.1"),
     ("cluster-dc2/web2", "10.1.0.11"),
 ];
-/// Blocks that begin with these commands only read, so they are repeated until the state is reached.
-const READS: [&str; 5] = ["curl ", "dig ", "promtool ", "callboard doctor", "callboard operator "];
-
-struct Site {
-    hosts: BTreeMap<String, Host>,
-    switch: Switch,
-}
-
-impl Site {
-    fn host(&mut self, name: &str) -> &mut Host {
-        if !self.hosts.contains_key(name) {
-            let (folder, address) =
-                HOSTS.iter().find(|(it, _)| it.ends_with(&format!("/{name}"))).expect("a known host");
-            let host = self.switch.host(name, address);
-            succeed(Command::new("cp").arg("-r").arg(self.hosts[OWN].home.path().join(folder)).arg(host.home.path()));
-            self.hosts.insert(name.to_owned(), host);
-        }
-        self.hosts.get_mut(name).expect("the host exists")
-    }
-
-    #[track_caller]
-    fn check(&mut self, name: &str, commands: &str, expected: &str) {
-        let (is_read, start) = (READS.iter().any(|read| commands.starts_with(read)), Instant::now());
-        loop {
-            match self.host(name).run(commands) {
-                Ok(printed) if shows(&printed, expected) => return,
-                _ if is_read && start.elapsed() < LIMIT => std::thread::sleep(Duration::from_millis(300)),
-                Ok(printed) | Err(printed) => {
-                    panic!("on {name}:\n{commands}\nprinted:\n{printed}\nexpected:\n{expected}")
-                }
-            }
-        }
-    }
-
-    #[track_caller]
-    fn refused(&mut self, name: &str, command: &str, reason: &str) {
-        let printed = self.host(name).run(command).expect_err(command);
-        assert!(printed.contains(reason), "{command}: {printed}");
-    }
-
-    /// A block for several hosts is written for the first of them.
-    fn follow(&mut self, page: &str) {
-        let blocks = Page::parse(PAGE, page).blocks;
-        for (at, block) in blocks.iter().enumerate().filter(|(_, block)| block.language == "sh") {
-            let output = blocks.get(at + 1).filter(|next| next.is_adjacent && next.language == "text");
-            let (block, expected) = (block.text.as_str(), output.map_or("", |output| &output.text));
-            let (names, commands) =
-                block.strip_prefix("# On ").and_then(|it| it.split_once('\n')).unwrap_or((OWN, block));
-            let names: Vec<_> =
-                names.split([' ', ',']).filter(|word| !["", "and", "likewise", "on"].contains(word)).collect();
-            for name in &names {
-                self.check(name, &commands.replace(names[0], name), expected);
-            }
-        }
-    }
-}
 
 #[test]
 #[ignore = "needs Prometheus, and root for namespaces: cargo verify"]
@@ -92,8 +27,7 @@ fn the_page_leads_from_init_to_a_whole_installation() {
     }
     let page = fs::read_to_string(binaries::workspace().join(PAGE)).unwrap();
     let (primary, secondary) = page.split_once("## Add a datacenter").unwrap();
-    let switch = Switch::make();
-    let mut site = Site { hosts: [(OWN.to_owned(), switch.host(OWN, "10.0.0.100"))].into(), switch };
+    let mut site = Site::new(&HOSTS);
     site.follow(primary);
     site.check(OWN, "sh finish.sh; find . -type f -perm /077 | wc -l; stat -c %a .", "The cluster is ready\n0\n700");
     site.check("web1", "ls /var/cache/callboard-sidecar/*", "");

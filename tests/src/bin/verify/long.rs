@@ -26,6 +26,11 @@ pub(crate) const STEPS: &[Step] = &[
     Step::new("semver", "programs written for the released interfaces still compile", semver::check),
     INSTALL,
     Step::new("upgrade", "data, caches and clusters of the released commits, built from the history", upgrade),
+    Step::new("week", "planned changes under calls, with long reboots and an upgrade from the last release", || {
+        prepare((INSTALL.run)())?;
+        install::tool(&release("ed799add"))?;
+        tests("binary(=install) and test(week::long_)")
+    }),
     Step::new("random", "the unit tests and the modules that use a seed, with a random one", random),
     Step::new("presence", "200 processes through faults, then 100 are killed", || {
         soak("data_plane", "presence::fleet", &[("CALLBOARD_PRESENCE", "200")])
@@ -99,6 +104,7 @@ fn prepare(installation: Outcome) -> Outcome {
 }
 
 fn upgrade() -> Outcome {
+    prepare((INSTALL.run)())?;
     RELEASES.map(release).iter().try_for_each(install::tool)?;
     tests("binary(=cluster) and test(/^upgrade::/)")
 }

@@ -38,6 +38,7 @@ const PACKAGES: &[Package] = &[
     ("node", "nodejs"),
     ("npm", "npm"),
     ("curl", "curl"),
+    ("jq", "jq"),
     ("openssl", "openssl"),
     ("haproxy", "haproxy"),
     ("dnsmasq", "dnsmasq-base"),
