@@ -87,7 +87,7 @@ keys! {
 
 keys! {
     pub(super) struct AutopilotKeys {
-        /// Removes failed servers from the voters. Default: `true`.
+        /// Removes failed servers from the voters while there are more than expected. Default: `true`.
         pub(super) cleanup_dead_servers: Option<bool>,
         /// The longest time without contact to the leader for a healthy server. Default: `"200ms"`.
         pub(super) last_contact_threshold: Option<GoDuration>,

@@ -142,10 +142,7 @@ impl Registration {
 
     fn unready(&self, standing: &Standing) -> Option<String> {
         let why = || standing.error.as_ref().map_or_else(String::new, |error| format!(": {error}"));
-        let is_denied =
-            standing.error.as_ref().is_some_and(|error| error.status() == Some(http::StatusCode::FORBIDDEN));
         match standing.phase {
-            Phase::Registered if is_denied => Some(format!("service {}: heartbeat refused{}", self.service, why())),
             Phase::Registered => None,
             // Callers keep an instance while the registry is away.
             Phase::Registering if standing.registrations > 0 => None,

@@ -17,6 +17,7 @@ use crate::output::{cells, print_line, table};
 /// encryption and access control are on. Nothing is installed, started or overwritten.
 ///
 /// When the cluster runs, -client and -prometheus add a part to that directory, and create its tokens at the servers.
+/// -renew replaces the certificates in it and at the nodes.
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("addition").args(["client", "service", "upstream", "prometheus", "renew"]).multiple(true)
     .conflicts_with_all(["server", "datacenter", "primary"]))]

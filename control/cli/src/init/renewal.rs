@@ -42,6 +42,10 @@ async fn renew(cluster: &Directory, node: &Node, days: u32) -> Result<(), Failur
     let path = |suffix: &str| cluster.path.join(&node.name).join(format!("{}{suffix}.pem", role.as_str()));
     let key = file_text(&path("-key").to_string_lossy())?;
     let certificate = issue(node, role, &cluster.datacenter, days, &cluster.ca, Some(&key))?.certificate;
+    let end = |pem: &str| Certificate::from_pem(pem).map(|certificate| certificate.not_after);
+    if end(&certificate) < end(&file_text(&path("").to_string_lossy())?) {
+        return Err(Failure::usage(format!("its certificate is valid for more than {days} days; raise -days")));
+    }
     let unwritable = |error| Failure::caused_by(Kind::Failed, format!("writing {}", path("").display()), &error);
     private_files::replace(&path(""), certificate.as_bytes()).map_err(unwritable)?;
     let token = Secret(cluster.management_token.clone());
