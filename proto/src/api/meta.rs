@@ -65,9 +65,11 @@ impl ReadMeta {
             Ok(index) if index > Index::ZERO => index,
             _ => return Err(MetaError::BadIndex(text.chars().take(32).collect())),
         };
+        // Consul's streaming backend does not report on the leader, and leaves that header at `false`.
+        let is_streamed = header(QUERY_BACKEND) == Some("streaming");
         Ok(ReadMeta {
             index,
-            known_leader: header(KNOWN_LEADER).is_none_or(|text| text == "true"),
+            known_leader: is_streamed || header(KNOWN_LEADER).is_none_or(|text| text == "true"),
             last_contact: Duration::from_millis(header(LAST_CONTACT).and_then(|text| text.parse().ok()).unwrap_or(0)),
             consistency: header(EFFECTIVE_CONSISTENCY).and_then(Consistency::from_word),
         })
@@ -77,6 +79,15 @@ impl ReadMeta {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_streaming_backend_does_not_count_as_cut_off() {
+        for (backend, known_leader) in [("streaming", true), ("blocking-query", false)] {
+            let headers =
+                std::collections::HashMap::from([(INDEX, "7"), (KNOWN_LEADER, "false"), (QUERY_BACKEND, backend)]);
+            assert_eq!(ReadMeta::from_headers(|name| headers.get(name).copied()).unwrap().known_leader, known_leader);
+        }
+    }
 
     #[test]
     fn an_answer_without_a_usable_index_is_an_error() {
