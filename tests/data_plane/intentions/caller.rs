@@ -28,12 +28,19 @@ impl Caller {
     pub(super) fn new(registry: &Http, service: &str) -> Self {
         let leaf = registry.get(&format!("/v1/agent/connect/ca/leaf/{service}")).ok().json();
         let text = |field: &str| leaf[field].as_str().unwrap();
-        let chain = CertificateDer::pem_slice_iter(text("CertPEM").as_bytes()).map(Result::unwrap).collect();
-        let key = PrivateKeyDer::from_pem_slice(text("PrivateKeyPEM").as_bytes()).unwrap();
+        Self {
+            spiffe_id: text("ServiceURI").to_owned(),
+            ..Self::with_certificate(text("CertPEM"), text("PrivateKeyPEM"))
+        }
+    }
+
+    pub(super) fn with_certificate(chain: &str, key: &str) -> Self {
+        let chain = CertificateDer::pem_slice_iter(chain.as_bytes()).map(Result::unwrap).collect();
+        let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).unwrap();
         let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
         let config = config.with_safe_default_protocol_versions().unwrap().dangerous();
         let config = config.with_custom_certificate_verifier(Arc::new(AnyServer)).with_client_auth_cert(chain, key);
-        Self { spiffe_id: text("ServiceURI").to_owned(), connector: Arc::new(config.unwrap()).into() }
+        Self { spiffe_id: String::new(), connector: Arc::new(config.unwrap()).into() }
     }
 
     pub(super) async fn connect(&self, port: u16) -> Result<TlsStream<TcpStream>, Failure> {

@@ -16,6 +16,8 @@ const ROOTS: &str = "roots";
 const TCP_CALLERS: &str = "tcp_callers";
 /// Stands for every datacenter in a SPIFFE id. Intentions name a service wherever it runs.
 pub(crate) const ANY_DATACENTER: &str = "*";
+/// Matches the SPIFFE id of every service. The same CA signs the certificates of client agents, which are not callers.
+const ANY_SERVICE: &str = "spiffe://[^/]+/ns/default/dc/[^/]+/svc/.+";
 
 /// The secrets of a proxy: its certificate with the issuers, its key, and the roots, all in PEM.
 pub(crate) fn secrets(chain: &str, key: &str, roots: &str) -> [Resource; 2] {
@@ -29,11 +31,12 @@ pub(crate) fn secrets(chain: &str, key: &str, roots: &str) -> [Resource; 2] {
 /// The roots, with the callers that may complete a handshake for TCP. The RBAC filter judges a caller only at its first
 /// byte, so a denied one could read from an application that speaks first. Envoy can list accepted names only.
 pub(crate) fn tcp_callers(allowed: Option<Vec<String>>, roots: &str) -> Resource {
-    let mut context = CertificateValidationContext { trusted_ca: Some(roots.into()), ..Default::default() };
-    if let Some(allowed) = allowed {
+    let allowed = allowed.unwrap_or_else(|| vec![ANY_SERVICE.to_owned()]);
+    let context = CertificateValidationContext {
+        trusted_ca: Some(roots.into()),
         // An empty list would accept every name.
-        context.match_typed_subject_alt_names = allowed.into_iter().chain(["none".to_owned()]).map(san).collect();
-    }
+        match_typed_subject_alt_names: allowed.into_iter().chain(["none".to_owned()]).map(san).collect(),
+    };
     let secret = TlsSecret { name: TCP_CALLERS.to_owned(), tls_certificate: None, validation_context: Some(context) };
     Resource::new(TCP_CALLERS, &secret)
 }
@@ -50,9 +53,10 @@ pub(crate) fn with_tls(cluster: Cluster, limits: &TlsLimits, peers: &[String], s
 /// The socket for callers.
 pub(super) fn for_callers(limits: &TlsLimits, protocol: &str) -> TransportSocket {
     let alpn = http_versions(protocol);
-    let roots = if alpn.is_empty() { TCP_CALLERS } else { ROOTS };
+    // Envoy adds these names to those of the secret, so TCP must have none here.
+    let (roots, peers) = if alpn.is_empty() { (TCP_CALLERS, None) } else { (ROOTS, Some(ANY_SERVICE.to_owned())) };
     socket(&DownstreamTlsContext {
-        common_tls_context: Some(context(limits, roots, &[], alpn)),
+        common_tls_context: Some(context(limits, roots, peers.as_slice(), alpn)),
         require_client_certificate: Some(true),
     })
 }
@@ -87,8 +91,11 @@ fn context(limits: &TlsLimits, roots: &str, peers: &[String], alpn: &[&str]) -> 
     }
 }
 
-/// Matches a SPIFFE id, which may contain [`ANY_DATACENTER`].
+/// Matches [`ANY_SERVICE`], or a SPIFFE id that may contain [`ANY_DATACENTER`].
 pub(super) fn id_matcher(id: String) -> StringMatcher {
+    if id == ANY_SERVICE {
+        return StringMatcher { safe_regex: Some(ANY_SERVICE.into()), ..StringMatcher::default() };
+    }
     let Some((before, after)) = id.split_once(ANY_DATACENTER) else {
         return StringMatcher { exact: Some(id), ignore_case: true, ..StringMatcher::default() };
     };
