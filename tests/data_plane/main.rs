@@ -6,7 +6,7 @@
 //! | `application`, `examples`, `traces` | applications with the SDK |
 //! | `sidecar`, `replacement` | applications with a sidecar; sidecars that are replaced under load |
 //! | `local_application`, `rate_limits` | checks, signals and rate limits of the application beside a sidecar |
-//! | `certificate_files` | TLS files that are replaced |
+//! | `certificate_files`, `https_collector` | TLS files that are replaced; spans over TLS |
 //! | `upstreams` | the sidecar's upstreams: selection, rules, long connections, reloads |
 //! | `intentions` | the same verdicts from SDK, sidecar and Envoy; denials of open streams |
 //! | `matrix` | each way to call with each feature |
@@ -22,6 +22,7 @@ mod cold_start;
 mod contract;
 mod examples;
 mod failover;
+mod https_collector;
 mod intentions;
 mod local_application;
 mod matrix;

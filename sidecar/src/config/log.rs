@@ -60,14 +60,14 @@ pub(crate) struct LogLayer {
     file: Option<PathBuf>,
     /// With `all`: the percentage of successful requests that are logged. Default: 100.
     sample: Option<u8>,
-    /// OpenTelemetry collector that gets a span for each request of a sampled trace, by OTLP over HTTP, such as
+    /// OpenTelemetry collector that gets a span for each request of a sampled trace, by OTLP over HTTP or HTTPS, such as
     /// `http://127.0.0.1:4318`. Default: no spans are sent.
     otlp: Option<String>,
 }
 
 impl LogLayer {
     pub(super) fn finish(self) -> Result<LogConfig, Error> {
-        let is_http = |uri: &Uri| uri.scheme_str() == Some("http") && uri.host().is_some();
+        let is_http = |uri: &Uri| matches!(uri.scheme_str(), Some("http" | "https")) && uri.host().is_some();
         let otlp = match self.otlp {
             None => None,
             Some(text) => match text.parse::<Uri>() {

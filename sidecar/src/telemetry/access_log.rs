@@ -15,6 +15,7 @@ use std::time::{Duration, SystemTime};
 use http::uri::PathAndQuery;
 use serde_json::json;
 
+use super::collector::Collector;
 use super::record::{CallOutcome, Ending, Record};
 use super::spans::Spans;
 use crate::config::{LogConfig, LogFormat, LoggedRequests};
@@ -61,7 +62,9 @@ impl AccessLog {
     /// spans.
     pub(crate) fn start(config: &LogConfig, service: &str) -> Result<AccessLog, Error> {
         let shared = Arc::<Shared>::default();
-        let spans = config.otlp.clone().map(|collector| Spans::start(collector, service));
+        let collector = config.otlp.clone().map(Collector::new).transpose();
+        let collector = collector.map_err(|error| Error::usage(format!("access_log.otlp: {error}")))?;
+        let spans = collector.map(|collector| Spans::start(collector, service));
         let mut log = AccessLog { requests: config.requests, sample: config.sample, sender: None, shared, spans };
         if config.requests == LoggedRequests::None {
             return Ok(log);

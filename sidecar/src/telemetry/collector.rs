@@ -1,17 +1,14 @@
 //! Delivers a batch of spans to a collector, and retries as OTLP over HTTP specifies. Called by `spans`.
 
-use std::error::Error;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use callboard::backoff::Backoff;
+use callboard::http::{Bounds, Dialer, Pool, PoolSettings, ReplayBody, Tls, TlsOptions};
 use http::header::{CONTENT_TYPE, HOST, RETRY_AFTER};
 use http::{HeaderMap, Request, Response, Uri};
 use http_body_util::{BodyExt, Full, Limited};
-use hyper::client::conn::http1;
-use hyper_util::rt::TokioIo;
 use serde_json::Value;
-use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -23,6 +20,25 @@ const RETRY_MAX: Duration = Duration::from_secs(30);
 const RESPONSE_MAX: usize = 64 * 1024;
 const BACKOFF: Backoff = Backoff { base: Duration::from_millis(500), max: Duration::from_secs(5) };
 
+/// The address of a collector, and the way to connect to it.
+pub(super) struct Collector {
+    pub(super) uri: Uri,
+    port: u16,
+    pool: Pool<(), Full<Bytes>>,
+}
+
+impl Collector {
+    /// With `https`, the CAs of the system are trusted.
+    pub(super) fn new(uri: Uri) -> Result<Collector, callboard::Error> {
+        let (dialer, port) = match uri.scheme_str() {
+            Some("https") => (Dialer::Tls(Tls::new(&TlsOptions::default())?), 443),
+            _ => (Dialer::Tcp, 80),
+        };
+        let pool = Pool::new(PoolSettings { dialer, connect_timeout: SEND_MAX, ..PoolSettings::default() });
+        Ok(Collector { port: uri.port_u16().unwrap_or(port), uri, pool })
+    }
+}
+
 /// Spans that the collector did not take.
 pub(super) struct Lost {
     pub(super) spans: u64,
@@ -30,7 +46,12 @@ pub(super) struct Lost {
 }
 
 /// Sends a batch with a number of spans. Once `ending` is cancelled, the next attempt is the last.
-pub(super) async fn deliver(collector: &Uri, batch: Bytes, spans: u64, ending: &CancellationToken) -> Result<(), Lost> {
+pub(super) async fn deliver(
+    collector: &Collector,
+    batch: Bytes,
+    spans: u64,
+    ending: &CancellationToken,
+) -> Result<(), Lost> {
     let (begun, mut failures) = (Instant::now(), 0);
     loop {
         let is_last = ending.is_cancelled();
@@ -49,7 +70,7 @@ pub(super) async fn deliver(collector: &Uri, batch: Bytes, spans: u64, ending: &
                     _ => return Err(Lost { spans, reason }),
                 }
             }
-            Ok(Err(error)) => (error.to_string(), None),
+            Ok(Err(error)) => (format!("{error:#}"), None),
             Err(_) => (format!("no response within {SEND_MAX:?}"), None),
         };
         failures += 1;
@@ -57,21 +78,20 @@ pub(super) async fn deliver(collector: &Uri, batch: Bytes, spans: u64, ending: &
         if is_last || begun.elapsed().saturating_add(wait) > RETRY_MAX {
             return Err(Lost { spans, reason });
         }
-        tracing::debug!(%collector, error = reason, ?wait, "could not send spans; retrying");
+        tracing::debug!(collector = %collector.uri, error = reason, ?wait, "could not send spans; retrying");
         ending.run_until_cancelled(sleep(wait)).await;
     }
 }
 
-async fn send(collector: &Uri, batch: Bytes) -> Result<Response<Bytes>, Box<dyn Error + Send + Sync>> {
-    let host = collector.host().unwrap_or_default();
-    let stream = TcpStream::connect((host.trim_matches(['[', ']']), collector.port_u16().unwrap_or(80))).await?;
-    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
-    // The task ends when the sender is dropped. The request reports its errors.
-    tokio::spawn(connection);
-    let path = format!("{}/v1/traces", collector.path().trim_end_matches('/'));
-    let authority = collector.port().map_or_else(|| host.to_owned(), |port| format!("{host}:{port}"));
+async fn send(collector: &Collector, batch: Bytes) -> anyhow::Result<Response<Bytes>> {
+    let Collector { uri, port, pool } = collector;
+    let host = uri.host().unwrap_or_default();
+    let mut connection = pool.lease_fresh((), &format!("{host}:{port}"), None, Bounds::NONE).await?;
+    let path = format!("{}/v1/traces", uri.path().trim_end_matches('/'));
+    let authority = uri.port().map_or_else(|| host.to_owned(), |port| format!("{host}:{port}"));
     let request = Request::post(path).header(HOST, authority).header(CONTENT_TYPE, "application/json");
-    let (head, body) = sender.send_request(request.body(Full::new(batch))?).await?.into_parts();
+    let request = request.body(ReplayBody::new(Full::new(batch)))?;
+    let (head, body) = connection.send(request).await.map_err(|error| error.cause)?.into_parts();
     // The status counts even if the body cannot be read: an accepted batch must not be sent twice.
     let body = timeout(SEND_MAX / 5, Limited::new(body, RESPONSE_MAX).collect()).await;
     Ok(Response::from_parts(head, if let Ok(Ok(body)) = body { body.to_bytes() } else { Bytes::new() }))

@@ -7,12 +7,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use http::Uri;
+use http::StatusCode;
 use serde_json::{Value, json};
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
-use super::collector::{Lost, SEND_MAX, deliver};
+use super::collector::{Collector, Lost, SEND_MAX, deliver};
 use super::record::{Ending, INBOUND_PREFIX, Record};
 use crate::forward::trace::Span;
 
@@ -45,7 +45,7 @@ enum Message {
 impl Spans {
     /// Starts to send spans to a collector, such as `http://127.0.0.1:4318`, in the name of a service. Ends with the last
     /// reference.
-    pub(crate) fn start(collector: Uri, service: &str) -> Spans {
+    pub(super) fn start(collector: Collector, service: &str) -> Spans {
         let (sender, receiver) = mpsc::channel(WAITING_MAX);
         let resource = json!({"attributes": [{"key": "service.name", "value": {"stringValue": service}}]});
         let shared = Arc::default();
@@ -80,7 +80,7 @@ impl Spans {
     }
 }
 
-async fn send_all(mut receiver: mpsc::Receiver<Message>, collector: Uri, resource: Value, shared: Arc<Shared>) {
+async fn send_all(mut receiver: mpsc::Receiver<Message>, collector: Collector, resource: Value, shared: Arc<Shared>) {
     let mut failing = false;
     while let Some(first) = receiver.recv().await {
         let (mut spans, mut flushed) = (Vec::new(), None);
@@ -107,7 +107,7 @@ async fn send_all(mut receiver: mpsc::Receiver<Message>, collector: Uri, resourc
             if let Err(Lost { spans, reason }) = &sent {
                 shared.dropped.fetch_add(*spans, Relaxed);
                 if !failing {
-                    tracing::error!(%collector, error = reason, spans, "could not send spans; they are lost");
+                    tracing::error!(collector = %collector.uri, error = reason, spans, "could not send spans; they are lost");
                 }
             }
             failing = sent.is_err();
@@ -125,22 +125,35 @@ fn describe(span: &Span, record: &Record, ending: &Ending<'_>) -> Value {
     let nanoseconds = |time: SystemTime| time.duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos().to_string();
     let text = |key: &str, value: &str| json!({"key": key, "value": {"stringValue": value}});
     let number = |key: &str, value: u16| json!({"key": key, "value": {"intValue": value.to_string()}});
+    let (path, is_server) =
+        (record.target().map_or("", |target| target.path()), ending.service.starts_with(INBOUND_PREFIX));
     let mut attributes = vec![
         text("http.request.method", record.method()),
-        text("url.path", record.target().map_or("", |target| target.path())),
+        text("url.path", path),
         text("peer.service", ending.service),
         text("callboard.outcome", ending.outcome.name()),
     ];
     attributes.extend(ending.status.map(|status| number("http.response.status_code", status.as_u16())));
     attributes.extend(ending.grpc_status.map(|status| number("rpc.grpc.status_code", status)));
     if let Some((id, address)) = ending.instance {
-        attributes.extend([text("server.address", address), text("callboard.instance", id)]);
+        let socket = address.rsplit_once(':').and_then(|(host, port)| Some((host, port.parse().ok()?)));
+        let host = socket.map_or(address, |(host, _)| host.trim_matches(['[', ']']));
+        attributes.extend([text("server.address", host), text("callboard.instance", id)]);
+        attributes.extend(socket.map(|(_, port)| number("server.port", port)));
     }
-    if let Some((kind, _)) = ending.failure {
-        attributes.push(text("error.type", kind));
+    if !is_server {
+        // Without the query, which may contain secrets.
+        let address = ending.instance.map(|(_, address)| address).filter(|address| !address.contains('/'));
+        attributes.push(text("url.full", &format!("http://{}{path}", address.unwrap_or(ending.service))));
+    }
+    if ending.is_error() {
+        let status = ending.status.filter(|status| status.as_u16() >= 400);
+        let kind = ending.failure.map(|(kind, _)| kind).or(status.as_ref().map(StatusCode::as_str));
+        // OpenTelemetry's value for an error without a more specific name.
+        attributes.push(text("error.type", kind.unwrap_or("_OTHER")));
     }
     // OTLP span kinds: 2 is server, 3 is client.
-    let kind = if ending.service.starts_with(INBOUND_PREFIX) { 2 } else { 3 };
+    let kind = if is_server { 2 } else { 3 };
     let mut described = json!({
         "traceId": format!("{:032x}", span.trace), "spanId": format!("{:016x}", span.id), "kind": kind,
         "name": record.method(),
@@ -153,4 +166,37 @@ fn describe(span: &Span, record: &Record, ending: &Ending<'_>) -> Value {
         described["parentSpanId"] = format!("{parent:016x}").into();
     }
     described
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::record::{CallOutcome, Subject};
+    use super::*;
+
+    #[test]
+    fn a_span_has_the_attributes_that_opentelemetry_requires() {
+        let subject = Subject::Request { method: http::Method::GET, target: "/a?key=secret".parse().ok() };
+        let record = Record::new([127, 0, 0, 1].into(), None, subject);
+        let ending = Ending {
+            service: "web",
+            instance: Some(("web-1", "[::1]:8080")),
+            outcome: CallOutcome::Failure,
+            status: Some(StatusCode::BAD_GATEWAY),
+            grpc_status: None,
+            failure: None,
+            bytes: 0,
+            bytes_out: None,
+            complete: true,
+        };
+        let span = describe(&Span { trace: 1, id: 2, parent: None }, &record, &ending);
+        for (key, kind, value) in [
+            ("server.address", "stringValue", "::1"),
+            ("server.port", "intValue", "8080"),
+            ("url.full", "stringValue", "http://[::1]:8080/a"),
+            ("error.type", "stringValue", "502"),
+        ] {
+            let attribute = json!({"key": key, "value": {kind: value}});
+            assert!(span["attributes"].as_array().unwrap().contains(&attribute), "{key} in {span}");
+        }
+    }
 }
