@@ -110,7 +110,7 @@ pub mod http {
     pub use crate::{
         net::{
             Bounds, Chunk, Pool, PooledConnection, ReplayBody, SendError, Stream, UpgradedStream, discard, find_header,
-            has_header, poll_write_joined,
+            has_header, poll_write_joined, remove_header,
         },
         registry::{Transport, TransportSettings},
     };

@@ -8,15 +8,16 @@ use std::fmt::Write as _;
 use std::future::Future;
 use std::time::Duration;
 
-use http::header::CONTENT_TYPE;
-use http::{HeaderMap, HeaderName, HeaderValue};
+use http::header::{CONTENT_LENGTH, CONTENT_TYPE, TRANSFER_ENCODING};
+use http::{HeaderMap, HeaderName, HeaderValue, Method};
 use tokio::time::Instant;
 
+use crate::net::find_header;
 use crate::retry::is_retry;
 
 /// The header with the remaining time in milliseconds, at least 1.
 pub static TIMEOUT: HeaderName = HeaderName::from_static("callboard-timeout-ms");
-/// Envoy's header with the same meaning.
+/// Envoy's header with its timeout, which begins at the end of the request.
 static ENVOY: HeaderName = HeaderName::from_static("x-envoy-expected-rq-timeout-ms");
 /// gRPC's header: up to eight digits and a unit.
 static GRPC: HeaderName = HeaderName::from_static("grpc-timeout");
@@ -127,6 +128,18 @@ impl PropagatedContext {
     pub async fn scope<F: Future>(self, work: F) -> F::Output {
         INHERITED.scope(self, work).await
     }
+}
+
+/// Returns Envoy's timeout if it is the only limit of a request that may have a body. It is not a deadline then, because
+/// the upload may take any time.
+pub(super) fn timeout_after_upload(method: &Method, headers: &HeaderMap) -> Option<Duration> {
+    let millis: u64 = find_header(headers, &ENVOY)?.to_str().ok()?.trim().parse().ok()?;
+    let may_upload = match headers.get(CONTENT_LENGTH) {
+        Some(length) => length != "0",
+        None => !method.is_safe() || headers.contains_key(TRANSFER_ENCODING),
+    };
+    let has_deadline = millis == 0 || headers.contains_key(&GRPC) || headers.contains_key(&TIMEOUT);
+    (may_upload && !has_deadline).then(|| Duration::from_millis(millis).min(LONGEST))
 }
 
 /// Parses `Timeout` of gRPC's "PROTOCOL-HTTP2".

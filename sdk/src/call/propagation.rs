@@ -14,7 +14,7 @@ use tower_layer::Layer;
 use tower_service::Service;
 use tracing::Instrument as _;
 
-use super::deadline::PropagatedContext;
+use super::deadline::{PropagatedContext, timeout_after_upload};
 use super::span::CallSpan;
 use super::trace_context::TraceContext;
 
@@ -59,7 +59,8 @@ where
     }
 
     fn call(&mut self, mut request: Request<A>) -> Self::Future {
-        let context = PropagatedContext::of(request.headers());
+        let mut context = PropagatedContext::of(request.headers());
+        context.deadline.take_if(|_| timeout_after_upload(request.method(), request.headers()).is_some());
         if let Some(deadline) = context.deadline {
             if deadline.left().is_none() {
                 return Box::pin(async {
@@ -125,6 +126,14 @@ mod tests {
         let with_headers = response(&[("callboard-timeout-ms", "250"), ("callboard-attempt", "2")]).await;
         assert_eq!(with_headers, ok(&format!("{:?} true", Some(Duration::from_millis(250)))));
         assert_eq!(PropagatedContext::current(), PropagatedContext::default());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_timeout_of_envoy_is_no_deadline_for_an_upload() {
+        let (envoy, body) = (("x-envoy-expected-rq-timeout-ms", "250"), ("content-length", "9"));
+        assert_eq!(response(&[envoy]).await.1, "Some(250ms) false");
+        assert_eq!(response(&[envoy, body]).await.1, "None false");
+        assert_eq!(response(&[envoy, body, ("callboard-timeout-ms", "250")]).await.1, "Some(250ms) false");
     }
 
     #[tokio::test(start_paused = true)]

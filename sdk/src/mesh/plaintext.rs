@@ -8,8 +8,9 @@ use std::time::Duration;
 use http::{Method, Request};
 use tokio::net::TcpStream;
 
-use super::prepare::remove_caller;
+use super::prepare::CLIENT_CERT;
 use crate::call::Declarations;
+use crate::net::remove_header;
 
 /// The first byte of a TLS connection (RFC 8446 section 5.1).
 const HANDSHAKE_RECORD: u8 = 22;
@@ -59,7 +60,7 @@ impl Plaintext {
 
     /// Returns whether a plaintext request is served, and removes any claim to be a caller of the mesh from it.
     pub fn admit<B>(&self, request: &mut Request<B>) -> bool {
-        remove_caller(request.headers_mut());
+        remove_header(request.headers_mut(), &CLIENT_CERT);
         self.exposes(request) || self.declarations.is_permissive(&self.service)
     }
 }

@@ -6,8 +6,10 @@ use callboard_proto::enforce::{EscapedSlashes, IncomingHttp, Underscores, normal
 use http::header::{AUTHORIZATION, CONNECTION, CONTENT_LENGTH, HOST, TE, TRANSFER_ENCODING, UPGRADE};
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Uri};
 
+use crate::net::remove_header;
+
 /// The header that tells the application who calls.
-const CLIENT_CERT: HeaderName = HeaderName::from_static("x-forwarded-client-cert");
+pub(super) const CLIENT_CERT: HeaderName = HeaderName::from_static("x-forwarded-client-cert");
 
 /// Normalizes the path and the headers, and names the caller. Returns none if the request is not acceptable.
 pub(super) fn prepare<B>(request: &mut Request<B>, settings: IncomingHttp, caller: &HeaderValue) -> Option<()> {
@@ -27,21 +29,11 @@ pub(super) fn prepare<B>(request: &mut Request<B>, settings: IncomingHttp, calle
             Underscores::Drop => drop(headers.remove(name)),
         }
     }
-    remove_caller(headers);
+    remove_header(headers, &CLIENT_CERT);
     if !settings.hides_caller {
         headers.insert(CLIENT_CERT, caller.clone());
     }
     Some(())
-}
-
-/// Removes the header that names the caller. CGI and its descendants read an underscore as a hyphen.
-pub(super) fn remove_caller(headers: &mut HeaderMap) {
-    let is_it = |name: &&HeaderName| {
-        name.as_str().bytes().map(|byte| if byte == b'_' { b'-' } else { byte }).eq(CLIENT_CERT.as_str().bytes())
-    };
-    while let Some(name) = headers.keys().find(is_it).cloned() {
-        headers.remove(name);
-    }
 }
 
 fn normalize_target(uri: &mut Uri, settings: IncomingHttp) -> Option<()> {

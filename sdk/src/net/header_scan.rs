@@ -22,3 +22,13 @@ pub fn find_header<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Option<&'a 
         headers.get(name)
     }
 }
+
+/// Removes a header in every spelling, because CGI and its descendants read an underscore as a hyphen.
+pub fn remove_header(headers: &mut HeaderMap, name: &HeaderName) {
+    let is_it = |key: &&HeaderName| {
+        key.as_str().bytes().map(|byte| if byte == b'_' { b'-' } else { byte }).eq(name.as_str().bytes())
+    };
+    while let Some(key) = headers.keys().find(is_it).cloned() {
+        headers.remove(key);
+    }
+}

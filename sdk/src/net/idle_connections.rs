@@ -176,7 +176,7 @@ impl<K: Copy + Eq + Hash, B> IdleConnections<K, B> {
 impl<K: Copy + Eq + Hash + Send + 'static, B: Send + 'static> IdleConnections<K, B> {
     /// Keeps a connection for the next request.
     pub(super) fn put(self: &Arc<Self>, key: K, sender: Http1Sender<B>, keep_alive: Option<Duration>) {
-        if self.settings.idle_timeout.is_zero() {
+        if self.settings.idle_timeout.is_zero() || keep_alive == Some(Duration::ZERO) {
             return;
         }
         {

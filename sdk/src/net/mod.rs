@@ -36,7 +36,7 @@ pub(crate) use connect::open;
 pub use dialer::Stream;
 pub use dialer::{Dialer, Memory, MemoryListener, memory};
 pub use discard_body::discard;
-pub use header_scan::{find_header, has_header};
+pub use header_scan::{find_header, has_header, remove_header};
 pub(crate) use hyper_error::hyper_error;
 pub(crate) use pool::Peer;
 pub use pool::Pool;

@@ -5,12 +5,13 @@ use std::hash::Hash;
 use std::sync::Arc;
 use std::time::Duration;
 
+use http::header::{AUTHORIZATION, CONTENT_LENGTH, TRANSFER_ENCODING};
 use http::{HeaderMap, HeaderName, Request, Response};
 use hyper::body::Incoming;
 use hyper::client::conn::http2;
 
 use super::connect::Http1Sender;
-use super::header_scan::find_header;
+use super::header_scan::{find_header, has_header};
 use super::idle_connections::IdleConnections;
 use super::pool_settings::Protocol;
 use super::replay_body::ReplayBody;
@@ -69,8 +70,17 @@ impl<K: Copy + Eq + Hash + Send + 'static, B: RequestBody> PooledConnection<K, B
     pub async fn send(&mut self, request: Request<ReplayBody<B>>) -> Result<Response<Incoming>, SendError<B>> {
         let sent = match &mut self.sender {
             Sender::Http1 { sender, keep_alive, .. } => {
-                let sent = sender.try_send_request(request).await;
-                sent.inspect(|response| *keep_alive = announced_keep_alive(response.headers()).or(*keep_alive))
+                let logs_in = authenticates_connection(request.headers());
+                let mut sent = sender.try_send_request(request).await;
+                if let Ok(headers) = sent.as_mut().map(Response::headers_mut) {
+                    *keep_alive =
+                        if logs_in { Some(Duration::ZERO) } else { announced_keep_alive(headers).or(*keep_alive) };
+                    // RFC 9112 section 6.3: the length does not apply, and would cut the body off at the next hop.
+                    if has_header(headers, &TRANSFER_ENCODING) {
+                        headers.remove(CONTENT_LENGTH);
+                    }
+                }
+                sent
             }
             Sender::Http2 { sender, .. } => sender.try_send_request(request).await,
         };
@@ -91,6 +101,19 @@ impl<K: Copy + Eq + Hash + Send + 'static, B: RequestBody> PooledConnection<K, B
             pool.put(key, sender, keep_alive);
         }
     }
+}
+
+/// Returns whether the server may serve all later requests of the connection as the user of this one (RFC 4559 section 6).
+fn authenticates_connection(headers: &HeaderMap) -> bool {
+    /// The beginning of NTLM's first message in Base64. It names no user, and the login continues on its connection.
+    const NTLM_OPENING: &[u8] = b"TlRMTVNTUAABAAAA";
+    has_header(headers, &AUTHORIZATION)
+        && headers.get_all(AUTHORIZATION).iter().any(|value| {
+            let mut words = value.as_bytes().trim_ascii().split(u8::is_ascii_whitespace);
+            let scheme = words.next().unwrap_or_default();
+            ["ntlm", "negotiate", "kerberos"].iter().any(|name| scheme.eq_ignore_ascii_case(name.as_bytes()))
+                && !words.next().is_some_and(|token| token.starts_with(NTLM_OPENING))
+        })
 }
 
 /// Returns how long a connection may be idle by `Keep-Alive: timeout=N`: a second less, and at least half, because a

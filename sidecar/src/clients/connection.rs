@@ -37,8 +37,8 @@ pub(crate) struct ConnectionState {
     activity: AtomicU32,
     /// Bytes arrived while no request was in flight: a request head has begun.
     head: AtomicBool,
-    /// The body of the latest HTTP/1 request has not been read to its end.
-    uploading: AtomicBool,
+    /// Request bodies that have not been read to their end. After an early response, one may outlast the next head.
+    uploads: AtomicU32,
     /// The latest HTTP/1 request has its response head.
     responding: AtomicBool,
     /// The client does not read what it is sent.
@@ -107,8 +107,7 @@ impl ConnectionState {
 
     /// Records the head of an HTTP/1 request.
     #[inline]
-    pub(crate) fn begin_request(&self, has_body: bool) {
-        self.uploading.store(has_body, Ordering::Relaxed);
+    pub(crate) fn begin_request(&self) {
         self.responding.store(false, Ordering::Relaxed);
     }
 
@@ -126,7 +125,7 @@ impl ConnectionState {
     /// Returns whether the client has sent a whole request and not yet received the whole response.
     #[inline]
     pub(crate) fn is_waiting(&self) -> bool {
-        !self.is_idle() && !self.uploading.load(Ordering::Relaxed)
+        !self.is_idle() && self.uploads.load(Ordering::Relaxed) == 0
     }
 
     /// Returns whether no request is in flight.
@@ -159,15 +158,6 @@ impl RequestGuard {
         state.record_activity();
         RequestGuard(Arc::clone(state))
     }
-}
-
-impl RequestGuard {
-    /// Records the end of the request body, after which the connection watches whether its client leaves.
-    pub(crate) fn end_upload(&self) {
-        if self.0.uploading.swap(false, Ordering::Relaxed) {
-            self.0.wake();
-        }
-    }
 
     /// Returns whether writes to the client are blocked.
     #[inline]
@@ -181,6 +171,24 @@ impl Drop for RequestGuard {
     fn drop(&mut self) {
         self.0.busy.fetch_sub(1, Ordering::Relaxed);
         self.0.record_activity();
+    }
+}
+
+/// Counts the body of an HTTP/1 request until it is dropped, after which the connection watches whether its client leaves.
+#[derive(Debug)]
+pub(crate) struct UploadGuard(Arc<ConnectionState>);
+
+impl UploadGuard {
+    pub(crate) fn new(state: &Arc<ConnectionState>) -> UploadGuard {
+        state.uploads.fetch_add(1, Ordering::Relaxed);
+        UploadGuard(Arc::clone(state))
+    }
+}
+
+impl Drop for UploadGuard {
+    fn drop(&mut self) {
+        self.0.uploads.fetch_sub(1, Ordering::Relaxed);
+        self.0.wake();
     }
 }
 
@@ -312,6 +320,16 @@ mod tests {
 
     fn tracker() -> ConnectionTracker {
         ConnectionTracker::new(Duration::from_secs(2), Duration::from_secs(5))
+    }
+
+    #[test]
+    fn the_late_end_of_an_upload_does_not_end_the_next() {
+        let state = tracker().add(ConnectionKind::Http1);
+        let (_busy, first, second) = (RequestGuard::new(&state), UploadGuard::new(&state), UploadGuard::new(&state));
+        drop(first);
+        assert!(!state.is_waiting());
+        drop(second);
+        assert!(state.is_waiting());
     }
 
     #[test]

@@ -1,10 +1,12 @@
-//! Removes the headers that apply to one hop only (RFC 9110 section 7.6.1, RFC 9112 section 6.1).
+//! The headers that describe one hop (RFC 9110 section 7.6.1, RFC 9112 section 6.1).
 //!
-//! It adds no `Via`, `Forwarded` or `X-Forwarded-*` header: the sidecar acts as the application, whose loopback address
-//! is useless to an instance. Such headers from the application or a gateway are kept. Called by `http` for each
-//! direction.
+//! A call to an upstream gets no `Via`, `Forwarded` or `X-Forwarded-*` header: the sidecar acts as the application, whose
+//! loopback address is useless to an instance. Such headers from the application or a gateway are kept. Called by `http`
+//! for each direction.
 
-use callboard::http::has_header;
+use std::net::IpAddr;
+
+use callboard::http::{has_header, remove_header};
 use http::header::{
     CONNECTION, CONTENT_LENGTH, COOKIE, HeaderMap, HeaderName, HeaderValue, PROXY_AUTHENTICATE, PROXY_AUTHORIZATION,
     TE, TRANSFER_ENCODING, UPGRADE,
@@ -12,6 +14,20 @@ use http::header::{
 
 static KEEP_ALIVE: HeaderName = HeaderName::from_static("keep-alive");
 static PROXY_CONNECTION: HeaderName = HeaderName::from_static("proxy-connection");
+static FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
+static CLIENT_CERT: HeaderName = HeaderName::from_static("x-forwarded-client-cert");
+
+/// Tells the local application who calls: the address ends `X-Forwarded-For`, and only a verified caller has a certificate.
+pub(crate) fn name_caller(headers: &mut HeaderMap, address: IpAddr, is_verified: bool) {
+    let address = address.to_canonical().to_string();
+    let earlier = headers.get_all(&FORWARDED_FOR).iter().map(HeaderValue::as_bytes).filter(|list| !list.is_empty());
+    let list = earlier.chain([address.as_bytes()]).collect::<Vec<_>>().join(&b", "[..]);
+    remove_header(headers, &FORWARDED_FOR);
+    headers.insert(&FORWARDED_FOR, HeaderValue::try_from(list).expect("header values and an address form a value"));
+    if !is_verified {
+        remove_header(headers, &CLIENT_CERT);
+    }
+}
 
 /// Removes the headers of the client's hop. Returns the protocol that the client wants to upgrade to.
 pub(crate) fn strip_request(headers: &mut HeaderMap) -> Option<HeaderValue> {

@@ -67,6 +67,9 @@ pub(crate) async fn forward(
     }
     let wanted = headers::strip_request(request.headers_mut()).filter(|_| version == Version::HTTP_11);
     exchange.upgrade = wanted.as_ref().map(|_| hyper::upgrade::on(&mut *request));
+    if local.upstream.is_application() {
+        headers::name_caller(request.headers_mut(), client.address, client.caller.is_some());
+    }
     let is_grpc = is_grpc(request.headers());
     let (service, to_http2) = local.http(wanted.is_some(), is_grpc && version == Version::HTTP_2);
     if let Err(text) = target::normalize(&mut request, to_http2) {

@@ -17,7 +17,7 @@ use hyper::body::Incoming;
 use tokio::runtime::Handle;
 
 use super::expectation::Expectation;
-use crate::clients::connection::{ConnectionState, RequestGuard};
+use crate::clients::connection::{ConnectionState, RequestGuard, UploadGuard};
 
 /// The cause of a failed body.
 pub(crate) type BodyError = Box<dyn std::error::Error + Send + Sync>;
@@ -33,6 +33,7 @@ pub(crate) struct RequestBody {
     expectation: Option<Expectation>,
     /// The connection is busy while the client sends, even after the response.
     busy: Option<RequestGuard>,
+    upload: Option<UploadGuard>,
 }
 
 /// What happens to the unread rest.
@@ -52,7 +53,7 @@ impl RequestBody {
         request.map(|body| {
             let ended = body.is_end_stream();
             if let Some(state) = state.filter(|_| is_http1) {
-                state.begin_request(!ended);
+                state.begin_request();
             }
             RequestBody {
                 stream: (!ended).then_some(body),
@@ -60,6 +61,7 @@ impl RequestBody {
                 awaits_continue,
                 expectation: None,
                 busy: state.filter(|_| !ended).map(RequestGuard::new),
+                upload: state.filter(|_| is_http1 && !ended).map(UploadGuard::new),
             }
         })
     }
@@ -90,8 +92,8 @@ impl Body for RequestBody {
             self.stream = None;
         }
         let has_ended = self.is_end_stream() || matches!(&frame, Poll::Ready(Some(Ok(frame))) if frame.is_trailers());
-        if let Some(busy) = self.busy.as_ref().filter(|_| has_ended) {
-            busy.end_upload();
+        if has_ended {
+            self.upload = None;
         }
         frame.map_err(BodyError::from)
     }
@@ -117,15 +119,15 @@ impl Drop for RequestBody {
             && !stream.is_end_stream()
             && let Ok(runtime) = Handle::try_current()
         {
-            runtime.spawn(drain(stream, self.busy.take()));
+            runtime.spawn(drain(stream, self.busy.take().zip(self.upload.take())));
         }
     }
 }
 
 /// Reads the rest. Afterwards the connection can be reused; if this fails, hyper closes it.
-async fn drain(stream: Incoming, busy: Option<RequestGuard>) {
+async fn drain(stream: Incoming, guards: Option<(RequestGuard, UploadGuard)>) {
     if !discard(stream).await {
         tracing::debug!("an unused request body exceeded the limit; closing its connection");
     }
-    drop(busy);
+    drop(guards);
 }

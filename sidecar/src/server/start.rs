@@ -400,6 +400,13 @@ async fn open_inbound(
         }
         _ => None,
     };
+    if !inbound.mesh && inbound.send_proxy_protocol.is_none() && !address.ip().is_loopback() {
+        tracing::warn!(
+            %address,
+            "callers of the inbound port look local to the application; if it trusts local clients, set inbound.mesh, \
+             or let it read X-Forwarded-For or the PROXY protocol"
+        );
+    }
     let reporter = LoadReporter::new();
     let limiter = rate_limiter(directory, service).map_err(Error::Client)?;
     let locals = directory.application(service, inbound).map_err(Error::Client)?;

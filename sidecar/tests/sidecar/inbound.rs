@@ -101,6 +101,32 @@ async fn callers_reach_the_application_through_the_inbound_port() {
 }
 
 #[tokio::test]
+async fn the_application_learns_the_real_address_and_no_forged_certificate() {
+    let ((control, _), application) = (control(Vec::new()).await, Instance::named("web").await);
+    let config = format!(
+        "control = ['http://{}']\nservice = {{ name = 'web', port = {}, node = 'n' }}\n\
+         inbound = {{ listen = '127.0.0.1:0', accept_proxy_protocol = true }}",
+        control.address,
+        application.address.port()
+    );
+    with_server(&config, async |addresses| {
+        let port = addresses.inbound.as_ref().unwrap().tcp().unwrap();
+        for (headers, list) in [
+            ("x-forwarded-for: 127.0.0.1\r\nx-forwarded-for: ::1", "127.0.0.1, ::1, 192.0.2.7"),
+            ("connection: x-forwarded-for\r\nx_forwarded_for: 127.0.0.1", "192.0.2.7"),
+            ("x-forwarded-client-cert: URI=a\r\nx_forwarded-client_cert: URI=a", "192.0.2.7"),
+        ] {
+            let request =
+                format!("PROXY TCP4 192.0.2.7 192.0.2.8 5000 80\r\nGET / HTTP/1.1\r\nhost: x\r\n{headers}\r\n\r\n");
+            let (_, seen) = ask(port, &request).await;
+            let told: Vec<&str> = seen.lines().filter(|line| line.contains("forwarded")).collect();
+            assert_eq!(told, [format!("x-forwarded-for: {list}")]);
+        }
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn calls_follow_the_rules_of_the_registry() {
     let (old, new) = (Instance::named("old").await, Instance::named("new").await);
     let listed = |service: &str, instance: &Instance| {

@@ -1,4 +1,6 @@
-//! Unusual requests: the forms of a target, many headers, and clients that close their sending side.
+//! Unusual requests: the forms of a target, many headers, logins, slow uploads, and clients that close their sending side.
+
+use std::time::Duration;
 
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpListener;
@@ -51,6 +53,58 @@ async fn a_thousand_headers_pass_in_both_directions() {
     assert_eq!(head.matches("x-many").count(), 1_000);
     instance.write(&format!("HTTP/1.1 200 OK\r\n{headers}content-length: 0\r\n\r\n")).await;
     assert_eq!(client.answer().await.0.matches("x-many").count(), 1_000);
+}
+
+#[tokio::test]
+async fn a_chunked_response_with_a_stale_length_arrives_whole() {
+    for framing in
+        ["content-length: 2\r\ntransfer-encoding: chunked", "transfer-encoding: chunked\r\ncontent-length: 99"]
+    {
+        let (_sidecar, mut client, mut instance, _) = exchange("GET / HTTP/1.0\r\n\r\n", false).await;
+        instance.write(&format!("HTTP/1.1 200 OK\r\n{framing}\r\n\r\n5\r\nwhole\r\n0\r\n\r\n")).await;
+        let response = client.rest().await;
+        assert!(response.ends_with("\r\n\r\nwhole") && !response.contains("content-length"), "{response}");
+    }
+}
+
+#[tokio::test]
+async fn a_connection_with_a_login_serves_no_other_request() {
+    let request = |credentials| format!("GET / HTTP/1.1\r\nhost: a\r\nauthorization: {credentials}\r\n\r\n");
+    for (opening, login, code) in [
+        ("NTLM TlRMTVNTUAABAAAAB4IIAA==", "NTLM TlRMTVNTUAADAAAAGAAYAA==", 200),
+        ("Negotiate TlRMTVNTUAABAAAAB4IIAA==", "Negotiate TlRMTVNTUAADAAAAGAAYAA==", 401),
+        ("Basic dTpw", "negotiate YIIC", 200),
+    ] {
+        let (_sidecar, mut client, mut instance, _) = exchange(&request(opening), false).await;
+        instance.write("HTTP/1.1 401 Unauthorized\r\ncontent-length: 0\r\n\r\n").await;
+        assert_eq!(status(&client.answer().await.0), 401);
+        client.write(&request(login)).await;
+        assert!(instance.until("\r\n\r\n").await.contains(login));
+        instance.write(&format!("HTTP/1.1 {code} X\r\nkeep-alive: timeout=60\r\ncontent-length: 2\r\n\r\nok")).await;
+        assert_eq!(client.answer().await.1, "ok");
+        client.write("GET / HTTP/1.1\r\nhost: a\r\n\r\n").await;
+        assert_eq!(instance.rest().await, "", "{login}");
+    }
+}
+
+#[tokio::test]
+async fn the_timeout_of_an_envoy_in_front_begins_after_the_upload() {
+    let head = |millis, length| {
+        format!(
+            "POST / HTTP/1.1\r\nhost: a\r\nx-envoy-expected-rq-timeout-ms: {millis}\r\ncontent-length: {length}\r\n\r\n."
+        )
+    };
+    let (_sidecar, mut client, mut instance, _) = exchange(&head(3_000, 41), false).await;
+    for _ in 0..40 {
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        client.write(".").await;
+    }
+    instance.until(&".".repeat(41)).await;
+    instance.write("HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n").await;
+    assert_eq!(status(&client.answer().await.0), 200);
+    client.write(&head(100, 1)).await;
+    let (response, text) = client.answer().await;
+    assert!(status(&response) == 504 && text.contains("no response in time"), "{response}{text}");
 }
 
 #[tokio::test]
