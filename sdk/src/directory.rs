@@ -8,21 +8,24 @@ use crate::balance::{Balancer, BalancerSettings, Policy};
 use crate::catalog::{Catalog, Snapshot};
 use crate::client::Client;
 use crate::error::Error;
+use crate::name::host::is_single_label;
+use crate::name::{DOMAIN, Selector, parse_host};
 
 /// The suffix of service names in the registry's DNS.
 const SUFFIX: &str = ".service.consul";
 
 /// Finds the balancer of a service by host name.
 ///
-/// A host is a service if it is a single label (`users`) except `localhost`, or a single label before
-/// `.service.consul`.
+/// A host is a service if it is a single label (`users`) except `localhost`, or names a service or a prepared
+/// query as the registry's DNS does.
 ///
 /// ```
 /// use callboard::directory::Directory;
 ///
 /// assert_eq!(Directory::service_of("users"), Some("users"));
 /// assert_eq!(Directory::service_of("users.service.consul"), Some("users"));
-/// for other in ["localhost", "127.0.0.1", "[::1]", "example.com", "v2.users.service.consul"] {
+/// assert_eq!(Directory::service_of("v2.users.service.consul"), Some("v2.users.service.consul"));
+/// for other in ["localhost", "127.0.0.1", "[::1]", "example.com", "web-1.node.consul"] {
 ///     assert_eq!(Directory::service_of(other), None);
 /// }
 /// ```
@@ -79,9 +82,8 @@ impl Directory {
         if callboard_proto::ports::split(host).1.is_some() {
             return Some(host);
         }
-        let label = host.strip_suffix(SUFFIX).unwrap_or(host);
-        let single = !label.is_empty() && !label.contains(['.', ':', '[']);
-        (single && !label.eq_ignore_ascii_case("localhost")).then_some(label)
+        let label = Some(host.strip_suffix(SUFFIX).unwrap_or(host)).filter(|label| is_single_label(label));
+        label.or_else(|| (!host.contains(':') && parse_host(host, DOMAIN).is_ok()).then_some(host))
     }
 
     /// Refuses hash policies for an adapter that opens shared connections, which have no key.
@@ -98,22 +100,20 @@ impl Directory {
         Err(Error::Config { setting: "policy", reason })
     }
 
-    fn settings_for(&self, service: &str) -> &BalancerSettings {
-        self.own.get(&service.to_ascii_lowercase()).unwrap_or(&self.settings)
-    }
-
     /// Returns the balancer of a service. The balancer of an unknown service has no endpoint.
     ///
     /// # Errors
     /// As [`Client::watch`].
     pub fn balancer(&self, service: &str) -> Result<Balancer, Error> {
-        let settings = self.settings_for(service);
+        let selector = Selector::parse(service)?;
+        let own = [service, &selector.service].into_iter().find_map(|name| self.own.get(&name.to_ascii_lowercase()));
+        let (service, settings) = (&*selector.service, selector.narrow(own.unwrap_or(&self.settings).clone()));
         match &self.source {
-            Source::Client(client) => client.balancer(service, settings.clone()),
+            Source::Client(client) => client.balancer(service, settings),
             Source::Fixed(catalog) => Ok(catalog
-                .find(service, settings)
+                .find(service, &settings)
                 // Not stored, because names from URLs must not fill the catalog.
-                .unwrap_or_else(|| Balancer::new(settings.clone(), Snapshot::empty(service).into()))),
+                .unwrap_or_else(|| Balancer::new(settings, Snapshot::empty(service).into()))),
         }
     }
 }

@@ -65,6 +65,8 @@ pub mod lock;
 pub mod mesh;
 #[cfg(feature = "metrics")]
 pub mod metrics;
+#[doc(hidden)]
+pub mod name;
 mod net;
 pub mod peers;
 pub mod rate_limit;

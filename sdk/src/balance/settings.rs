@@ -60,6 +60,13 @@ impl EndpointFilter {
         Self { name: name.into(), meets: Arc::new(meets) }
     }
 
+    /// Makes the filter of the endpoints that have a tag, in any case.
+    #[must_use]
+    pub fn tag(tag: &str) -> Self {
+        let tag = tag.to_owned();
+        Self::new(&format!("tag {tag}"), move |it| it.tags().iter().any(|given| given.eq_ignore_ascii_case(&tag)))
+    }
+
     /// Returns the name.
     #[must_use]
     pub fn name(&self) -> &str {
@@ -93,6 +100,18 @@ impl BalancerSettings {
             subset: None,
             only: None,
         }
+    }
+
+    /// Adds a filter to the one that is set.
+    pub(crate) fn narrowed(mut self, other: EndpointFilter) -> Self {
+        self.only = Some(match self.only {
+            None => other,
+            Some(own) => {
+                let name = format!("{} and {}", own.name(), other.name());
+                EndpointFilter::new(&name, move |endpoint| own.meets(endpoint) && other.meets(endpoint))
+            }
+        });
+        self
     }
 
     /// Sets the zone of this process. Endpoints in it are preferred; others are called as far as its capacity does not suffice.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::caller_identity::CallerIdentity;
 use super::resolved_rules::{ResolvedRules, TargetView};
-use super::rules_watch::ServiceRules;
+use super::rules_watch::{RulesState, ServiceRules};
 use super::stats::CallStats;
 use super::time_limits::TimeLimits;
 use crate::balance::Balancer;
@@ -90,6 +90,13 @@ impl Destination {
             Some(at) => tokio::time::timeout_at(at, responses).await.unwrap_or_default(),
             None => responses.await,
         }
+    }
+
+    /// As [`Self::targets`]; none while the rules are unknown.
+    pub(super) fn known_targets(&self) -> Option<Vec<TargetView>> {
+        let is_unknown =
+            self.rules.as_ref().is_some_and(|rules| matches!(*rules.state().borrow(), RulesState::Unknown));
+        (!is_unknown).then(|| self.targets())
     }
 
     /// Returns where calls go: the targets of the rules, or else the service itself.

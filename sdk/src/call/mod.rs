@@ -32,6 +32,8 @@ mod plan;
 mod preparation;
 #[cfg(feature = "tower")]
 mod propagation;
+mod removal;
+mod removal_signal;
 mod resolved_rules;
 mod response_body;
 mod retry_loop;
@@ -67,6 +69,8 @@ pub use load_shed::{LoadShed, LoadShedLayer};
 pub use plan::HashKey;
 #[cfg(feature = "tower")]
 pub use propagation::{Inbound, InboundLayer};
+#[doc(hidden)]
+pub use removal::{REMOVED_GRACE, Removal};
 pub use resolved_rules::TargetView;
 pub use response_body::ResponseBody;
 pub use rules_watch::RulesState;

@@ -326,13 +326,7 @@ fn target_settings(target: &Target, ring_size: (u32, u32), settings: &BalancerSe
     }
     if let Some(subset) = &target.subset {
         let part = subset.clone();
-        settings.only = Some(match settings.only {
-            None => EndpointFilter::new(subset.definition(), move |endpoint| part.holds(endpoint)),
-            Some(own) => {
-                let name = format!("{} and {}", own.name(), subset.definition());
-                EndpointFilter::new(&name, move |endpoint| own.meets(endpoint) && part.holds(endpoint))
-            }
-        });
+        settings = settings.narrowed(EndpointFilter::new(subset.definition(), move |endpoint| part.holds(endpoint)));
     }
     settings
 }

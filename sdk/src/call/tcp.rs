@@ -19,6 +19,8 @@ use super::caller_identity::CallerIdentity;
 use super::deadline::Deadline;
 use super::destination::Destination;
 use super::plan::{CallPlan, CallTarget, Subject};
+use super::removal::REMOVED_GRACE;
+use super::removal_signal::{Half, RemovalSignal};
 use super::resolved_rules::TargetView;
 use super::settings::HttpSettings;
 use super::time_limits::TimeLimits;
@@ -65,6 +67,7 @@ impl Default for ConnectSettings {
 pub struct Connector {
     destination: Destination,
     settings: HttpSettings,
+    removed_grace: Duration,
 }
 
 impl Connector {
@@ -83,7 +86,22 @@ impl Connector {
     }
 
     pub(super) fn to(destination: Destination, settings: HttpSettings) -> Self {
-        Self { destination, settings }
+        Self { destination, settings, removed_grace: REMOVED_GRACE }
+    }
+
+    /// Sets how long a connection stays usable after its instance was deregistered, lost the tag, or a rule or a failover
+    /// led elsewhere: 30 s by default. With zero, pools follow the primary of a database within a second. With
+    /// [`Duration::MAX`], connections never end for this reason.
+    #[must_use]
+    pub fn removed_grace(self, removed_grace: Duration) -> Self {
+        Self { removed_grace, ..self }
+    }
+
+    /// As [`Self::targets`]; none while the rules are unknown.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn known_targets(&self) -> Option<Vec<TargetView>> {
+        self.destination.known_targets()
     }
 
     /// Returns where connections go: the targets of the registry's rules, or else the service itself.
@@ -105,7 +123,8 @@ impl Connector {
     /// [`CallError`] when no connection could be opened; nothing was sent then.
     pub async fn connect(&self, ask: &PickRequest<'_>) -> Result<ServiceStream, Box<CallError>> {
         let (stream, picked) = self.connect_with(ask, None, |stream, _| std::future::ready(Ok(stream))).await?;
-        Ok(ServiceStream { stream, picked, written: false, recorded: Recorded::Nothing })
+        let removal = RemovalSignal::start(self.destination.clone(), Arc::clone(picked.member()), self.removed_grace);
+        Ok(ServiceStream { stream, picked, removal, written: false, recorded: Recorded::Nothing })
     }
 
     /// Opens a connection for the client at `source`, and passes it to `opening`. If that fails, another endpoint is
@@ -118,7 +137,7 @@ impl Connector {
         source: Option<IpAddr>,
         opening: impl Fn(Stream, Option<Deadline>) -> F,
     ) -> Result<(T, PickGuard), Box<CallError>> {
-        let Self { destination, settings } = self;
+        let Self { destination, settings, .. } = self;
         let limits = TimeLimits::new(settings, None);
         let rules = destination.begin(&limits).await;
         let plan = CallPlan::new(destination, rules.as_deref(), settings, limits, Subject::Opaque(source), *ask);
@@ -143,11 +162,13 @@ impl Connector {
     }
 }
 
-/// A connection to an endpoint, which counts as in flight until it is dropped.
+/// A connection to an endpoint, which counts as in flight until it is dropped. After [`Connector::removed_grace`], its
+/// reads and writes fail with `ConnectionReset`.
 #[derive(Debug)]
 pub struct ServiceStream {
     stream: Stream,
     picked: PickGuard,
+    removal: RemovalSignal,
     written: bool,
     recorded: Recorded,
 }
@@ -206,6 +227,7 @@ impl Drop for ServiceStream {
 impl AsyncRead for ServiceStream {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
+        this.removal.check(Half::Read, cx)?;
         let (before, room) = (buf.filled().len(), buf.remaining());
         let read = ready!(Pin::new(&mut this.stream).poll_read(cx, buf));
         if buf.filled().len() > before {
@@ -222,6 +244,7 @@ impl AsyncRead for ServiceStream {
 impl AsyncWrite for ServiceStream {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let this = self.get_mut();
+        this.removal.check(Half::Write, cx)?;
         this.written = true;
         let written = ready!(Pin::new(&mut this.stream).poll_write(cx, bytes));
         this.check(written)
@@ -233,6 +256,7 @@ impl AsyncWrite for ServiceStream {
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let this = self.get_mut();
+        this.removal.check(Half::Write, cx)?;
         this.written = true;
         let written = ready!(Pin::new(&mut this.stream).poll_write_vectored(cx, slices));
         this.check(written)
@@ -244,6 +268,7 @@ impl AsyncWrite for ServiceStream {
 
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
+        this.removal.check(Half::Write, cx)?;
         let flushed = ready!(Pin::new(&mut this.stream).poll_flush(cx));
         this.check(flushed)
     }

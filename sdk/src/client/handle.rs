@@ -18,6 +18,7 @@ use crate::call::{
 };
 use crate::config::ClientBuilder;
 use crate::error::Error;
+use crate::name::Selector;
 use crate::net::RequestBody;
 use crate::registration::{HeartbeatThread, Registered, RegistrationContext, Service};
 use crate::registry::{Api, HeldPresence, Owner, Presence, RegistryHandle, Transport};
@@ -211,7 +212,7 @@ impl Client {
     /// # Errors
     /// When the name is invalid, too many services are watched, or the client was shut down.
     pub fn watch(&self, service: &str) -> Result<Watch, Error> {
-        self.watch_in(service, Listing::Plain)
+        self.watch_in(&Selector::parse(service)?.whole_service()?, Listing::Plain)
     }
 
     pub(super) fn watch_in(&self, service: &str, listing: Listing) -> Result<Watch, Error> {
@@ -248,11 +249,12 @@ impl Client {
         listing: Listing,
     ) -> Result<Balancer, Error> {
         settings.check()?;
-        let (key, handle) = self.watch_handle(service, listing)?;
+        let selector = Selector::parse(service)?;
+        let (key, handle) = self.watch_handle(&selector.service, listing)?;
         if settings.subset.is_some() {
             join_group(&self.base, &key.1, &handle);
         }
-        let balancer = handle.balancer(settings);
+        let balancer = handle.balancer(selector.narrow(settings));
         self.started.watched.keep(key, handle);
         Ok(self.adopt(balancer))
     }
@@ -360,12 +362,14 @@ impl Client {
 
     /// Stops updating the balancers of a service. Its watches continue while there are handles.
     pub fn forget(&self, service: &str) {
-        let key = service.to_ascii_lowercase();
+        let key_of = |name: &str| Selector::parse(name).map(|selector| selector.service.to_ascii_lowercase());
+        // A name that is refused has no balancers.
+        let Ok(key) = key_of(service) else { return };
         for listing in [Listing::Plain, Listing::Mesh] {
             self.started.watched.forget(&(listing, key.clone()));
         }
         self.started.followed.lock().retain(|((_, service), _), _| *service != key);
-        self.services.lock().remove(&key);
+        self.services.lock().retain(|name, _| key_of(name).is_ok_and(|other| other != key));
     }
 
     fn watch_handle(&self, service: &str, listing: Listing) -> Result<(Key, Arc<WatchHandle>), Error> {

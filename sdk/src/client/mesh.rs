@@ -7,6 +7,7 @@ use crate::balance::{Balancer, BalancerSettings, PickRequest, Policy};
 use crate::call::{ConnectSettings, Connector, ServiceStream};
 use crate::error::Error;
 use crate::mesh::Mesh;
+use crate::name::Selector;
 use crate::net::Dialer;
 use crate::watch::{Listing, Watch};
 
@@ -58,7 +59,7 @@ impl Client {
     /// # Errors
     /// As [`Self::watch`].
     pub fn watch_mesh(&self, service: &str) -> Result<Watch, Error> {
-        self.watch_in(service, Listing::Mesh)
+        self.watch_in(&Selector::parse(service)?.whole_service()?, Listing::Mesh)
     }
 
     /// Returns a balancer as [`Self::balancer`], over the endpoints of [`Self::watch_mesh`]. For applications that open

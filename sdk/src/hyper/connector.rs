@@ -5,6 +5,7 @@ use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use http::Uri;
 use hyper::rt::{Read, ReadBufCursor, Write};
@@ -12,7 +13,7 @@ use hyper_util::client::legacy::connect::{Connected, Connection};
 use hyper_util::rt::TokioIo;
 
 use crate::balance::PickRequest;
-use crate::call::{self, ConnectSettings, ServiceStream};
+use crate::call::{self, ConnectSettings, REMOVED_GRACE, ServiceStream};
 use crate::directory::Directory;
 use crate::error::Error;
 use crate::retry::RetryBudget;
@@ -37,6 +38,7 @@ const NAME: &str = "hyper::Connector";
 #[derive(Debug, Clone)]
 pub struct Connector {
     shared: Arc<Shared>,
+    removed_grace: Duration,
 }
 
 #[derive(Debug)]
@@ -60,7 +62,13 @@ impl Connector {
         if let Err(error) = directory.refuse_hashing(NAME) {
             tracing::warn!(%error, "connections go to any endpoint");
         }
-        Self { shared: Arc::new(Shared { directory, settings, budget }) }
+        Self { shared: Arc::new(Shared { directory, settings, budget }), removed_grace: REMOVED_GRACE }
+    }
+
+    /// See [`call::Connector::removed_grace`]. A request that is in flight at its end fails.
+    #[must_use]
+    pub fn removed_grace(self, removed_grace: Duration) -> Self {
+        Self { removed_grace, ..self }
     }
 
     /// Builds a connector as [`Self::with`], and refuses what that only warns of.
@@ -88,7 +96,7 @@ impl tower_service::Service<Uri> for Connector {
     }
 
     fn call(&mut self, uri: Uri) -> Self::Future {
-        let shared = Arc::clone(&self.shared);
+        let Self { shared, removed_grace } = self.clone();
         Box::pin(async move {
             let host = uri.host().unwrap_or_default();
             let service = Directory::service_of(host).ok_or_else(|| Error::Config {
@@ -97,7 +105,7 @@ impl tower_service::Service<Uri> for Connector {
             })?;
             let balancer = shared.directory.balancer(service)?;
             let connector = call::Connector::with(balancer, shared.settings.clone(), Arc::clone(&shared.budget));
-            Ok(HttpStream(TokioIo::new(connector.connect(&PickRequest::any()).await?)))
+            Ok(HttpStream(TokioIo::new(connector.removed_grace(removed_grace).connect(&PickRequest::any()).await?)))
         })
     }
 }

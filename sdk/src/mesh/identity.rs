@@ -8,6 +8,7 @@ use super::intentions::Intentions;
 use super::renewal::Renewals;
 use super::settings::Settings;
 use crate::error::Error;
+use crate::name::Selector;
 use crate::net::Tls;
 use crate::registry::RegistryHandle;
 use crate::watch::last_good_file::Store;
@@ -71,11 +72,11 @@ impl Mesh {
     /// [`crate::Client::balancer`].
     ///
     /// # Errors
-    /// None at present: TLS settings of the mesh that cannot be met fail each connection, until they change.
+    /// For a name that cannot be called. TLS settings of the mesh that cannot be met fail each connection instead.
     pub fn calls_to(&self, service: &str) -> Result<Tls, Error> {
         // The handle keeps the certificate renewed for as long as calls use it.
         let mesh = self.clone();
-        Ok(Tls::in_mesh(service, move |service| mesh.shared.settings.calling(service)))
+        Ok(Tls::in_mesh(&Selector::parse(service)?.service, move |service| mesh.shared.settings.calling(service)))
     }
 
     /// Returns the certificate of the service, followed by the trusted roots.

@@ -24,12 +24,15 @@ use crate::retry::RetryBudget;
 
 /// Balances requests whose host is the name of a service. The endpoint's port replaces the one of the URL; the `Host`
 /// header keeps the URL's value. `https://` requests pass unchanged, because a certificate is for the name: use
-/// [`super::Resolver`] for them. With a [`crate::Client`], requests follow the registry's rules like those of
-/// [`crate::Client::http`].
+/// [`crate::Client::service_with`] for them. With a [`crate::Client`], requests follow the registry's rules like those
+/// of [`crate::Client::http`].
 ///
 /// For hash policies the request's extensions contain a [`crate::call::HashKey`]. Failures are a [`crate::tower::CallError`] within
 /// [`Error::Middleware`]; errors of other middlewares stay as they are. A relative redirect stays with its endpoint;
 /// one that names a service again needs the resolver as well.
+///
+/// Build the client with `redirect(Policy::none())` if services redirect requests that are not idempotent. A location
+/// that reqwest cannot reach looks like an unreachable endpoint, so the request would be sent again.
 ///
 /// reqwest does not tell when it connects. So where it has no idle connection, the middleware first opens one of its own
 /// and closes it, to skip a host that does not respond within the connect timeout. And reqwest sees only the endpoint's

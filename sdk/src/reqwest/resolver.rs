@@ -1,4 +1,5 @@
 //! A DNS resolver for reqwest that returns endpoints in the order in which the policy picks them.
+#![allow(deprecated, reason = "this module defines the deprecated item")]
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -22,6 +23,7 @@ const ENDPOINTS_MAX: usize = 8;
 /// few endpoints.
 ///
 /// ```
+/// # #![allow(deprecated)]
 /// use callboard::catalog::Catalog;
 /// use callboard::endpoint::Endpoint;
 /// use callboard::reqwest::Resolver;
@@ -32,6 +34,10 @@ const ENDPOINTS_MAX: usize = 8;
 /// # drop(call);
 /// ```
 #[derive(Debug, Clone)]
+#[deprecated(
+    since = "0.6.0",
+    note = "its connections outlive their instances; use `Client::service`, with `HttpSettings::tls` for HTTPS"
+)]
 pub struct Resolver {
     directory: Arc<Directory>,
 }

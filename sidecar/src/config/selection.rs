@@ -44,9 +44,9 @@ impl Selection {
             RuleError::Filter { reason, .. } => reason,
             other => other.to_string(),
         })?;
-        let tag = self.tag.clone();
+        let tag = self.tag.as_deref().map(EndpointFilter::tag);
         Ok(Some(EndpointFilter::new(&name, move |endpoint| {
-            tag.as_ref().is_none_or(|tag| endpoint.tags().iter().any(|given| given.eq_ignore_ascii_case(tag)))
+            tag.as_ref().is_none_or(|tag| tag.meets(endpoint))
                 && subset.as_ref().is_none_or(|subset| subset.holds(endpoint))
         })))
     }

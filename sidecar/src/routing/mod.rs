@@ -2,4 +2,3 @@
 
 pub(crate) mod inbound;
 pub(crate) mod outbound;
-pub(crate) mod route;

@@ -9,11 +9,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
+use callboard::name::{HostError, parse_host};
 use http::header::HOST;
 use http::{Method, Request, Response, StatusCode};
 use parking_lot::Mutex;
 
-use super::route::{self, RouteError};
 use crate::clients::connection::ConnectionKind;
 use crate::forward::answer::AnswerForm;
 use crate::forward::failure::Failure;
@@ -42,7 +42,7 @@ pub(crate) struct Outbound {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum FindError {
     #[error(transparent)]
-    Route(#[from] RouteError),
+    Route(#[from] HostError),
     #[error(transparent)]
     Open(#[from] OpenError),
     #[error("{0}")]
@@ -59,7 +59,7 @@ impl FindError {
 
     fn failure(&self) -> Failure {
         match self {
-            FindError::Route(RouteError::Missing { .. }) | FindError::Malformed(_) => Failure::BadRequest,
+            FindError::Route(HostError::Missing { .. }) | FindError::Malformed(_) => Failure::BadRequest,
             FindError::Route(_) => Failure::NoRoute,
             FindError::Open(_) => Failure::TooManyServices,
         }
@@ -86,8 +86,8 @@ impl Outbound {
         if !authority.is_empty() {
             target::check(request).map_err(FindError::Malformed)?;
         }
-        let route = route::route(&String::from_utf8_lossy(authority), &self.domain)?;
-        let local = self.directory.local(&route, self.worker)?;
+        let host = parse_host(&String::from_utf8_lossy(authority), &self.domain)?;
+        let local = self.directory.local(&host, self.worker)?;
         let mut names = self.names.lock();
         if names.len() >= NAMES_MAX {
             names.clear();

@@ -13,6 +13,7 @@ use callboard::catalog::{Catalog, Snapshot};
 use callboard::config::ClientBuilder;
 use callboard::endpoint::{Clock, Ejection, Endpoint};
 use callboard::mesh::Mesh;
+use callboard::name::{Host, Selector};
 use callboard::{Client, Error as SdkError};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
@@ -22,7 +23,6 @@ use crate::config::{
     CallConfig, InboundConfig, ListenAddress, Policy, Selection, ServiceConfig, Timeouts, UpstreamConfig,
 };
 use crate::routing::inbound;
-use crate::routing::route::Route;
 
 /// The source of the catalog.
 #[derive(Clone)]
@@ -82,7 +82,7 @@ struct Open {
     /// The upstreams of the settings.
     configured: Vec<Parts>,
     /// The upstreams that were opened because a request on the shared port named them.
-    named: HashMap<Route, Parts>,
+    named: HashMap<Host, Parts>,
     timeouts: Timeouts,
 }
 
@@ -152,7 +152,7 @@ impl Directory {
     /// Replaces the configured upstreams. Those of the shared port that this outdates open again on their next use.
     pub(crate) fn configure(&self, configured: Vec<Parts>, timeouts: Timeouts) {
         let open = &mut *self.open.lock();
-        let is_outdated = |_: &Route, parts: &mut Parts| {
+        let is_outdated = |_: &Host, parts: &mut Parts| {
             timeouts != open.timeouts || find(&configured, &parts[0].upstream.label).is_some()
         };
         open.named.extract_if(is_outdated).for_each(|(_, parts)| parts[0].upstream.retire());
@@ -199,21 +199,21 @@ impl Directory {
         self.application.lock().as_ref().map_or(0, |application| application.in_flight())
     }
 
-    /// Returns one worker's part of the upstream for a route, and opens the upstream if needed.
-    pub(crate) fn local(&self, route: &Route, worker: usize) -> Result<Arc<WorkerUpstream>, OpenError> {
-        let (mut open, label) = (self.open.lock(), label(route));
-        if let Some(parts) = open.named.get(route).or_else(|| find(&open.configured, &label)) {
+    /// Returns one worker's part of the upstream for a host, and opens the upstream if needed.
+    pub(crate) fn local(&self, host: &Host, worker: usize) -> Result<Arc<WorkerUpstream>, OpenError> {
+        let (mut open, label) = (self.open.lock(), label(host));
+        if let Some(parts) = open.named.get(host).or_else(|| find(&open.configured, &label)) {
             return Ok(Arc::clone(&parts[worker]));
         }
         if open.named.len() >= self.on_demand_max {
             return Err(OpenError::Services { max: self.on_demand_max, service: label });
         }
-        let (service, datacenter) = (route.service.as_str(), route.datacenter.as_deref());
-        let selection = Selection { tag: route.tag.clone(), ..Selection::default() };
+        let (service, datacenter) = (host.service.as_str(), host.datacenter.as_deref());
+        let selection = Selection { tag: host.tag.clone(), ..Selection::default() };
         let parts = self
             .open_upstream(service, &selection, datacenter, label.clone(), self.on_demand.clone(), open.timeouts)
             .map_err(|error| OpenError::Watch { service: label, error })?;
-        Ok(Arc::clone(&open.named.entry(route.clone()).or_insert(parts)[worker]))
+        Ok(Arc::clone(&open.named.entry(host.clone()).or_insert(parts)[worker]))
     }
 
     fn open_upstream(
@@ -226,7 +226,8 @@ impl Directory {
         timeouts: Timeouts,
     ) -> Result<Parts, SdkError> {
         let only = selection.condition(service).map_err(|reason| SdkError::Config { setting: "filter", reason })?;
-        let (balancing, service) = (settings.balancing(only), service.to_ascii_lowercase());
+        let selector = Selector::parse(&service.to_ascii_lowercase())?;
+        let (balancing, service) = (selector.narrow(settings.balancing(only)), selector.service);
         let in_mesh = settings.calls.mesh;
         let tls = match (in_mesh == Some(true), self.mesh.get()) {
             (false, _) => None,
@@ -313,12 +314,12 @@ fn find<'a>(upstreams: &'a [Parts], label: &str) -> Option<&'a Parts> {
     upstreams.iter().find(|parts| parts[0].upstream.label.eq_ignore_ascii_case(label))
 }
 
-fn label(route: &Route) -> String {
-    let mut label = route.service.as_str().to_owned();
-    if let Some(tag) = &route.tag {
+fn label(host: &Host) -> String {
+    let mut label = host.service.as_str().to_owned();
+    if let Some(tag) = &host.tag {
         label = format!("{tag}.{label}");
     }
-    if let Some(datacenter) = &route.datacenter {
+    if let Some(datacenter) = &host.datacenter {
         label = format!("{label}@{datacenter}");
     }
     label

@@ -1,6 +1,6 @@
 //! The instances of an upstream at one moment: those that its selection and the registry's rules lead to.
 //!
-//! Status pages, metrics, the choice of the protocol and the closing of connections all go by them.
+//! Status pages, metrics and the choice of the protocol go by them.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -68,15 +68,6 @@ impl Targets {
     /// Returns the registry's index of the latest change.
     pub(crate) fn index(&self) -> u64 {
         self.snapshots().map(Snapshot::index).max().unwrap_or_default()
-    }
-
-    /// Returns whether an instance is known to be in no target that gets calls.
-    pub(super) fn exclude(&self, id: &str, node: &str, address: &str) -> bool {
-        let has_it = |(view, snapshot): &(TargetView, Arc<Snapshot>)| {
-            let endpoint = snapshot.find(id, node).map(|member| member.endpoint());
-            view.is_active && endpoint.is_some_and(|it| it.authority() == address && view.contains(it))
-        };
-        self.is_known && !self.all.iter().any(has_it)
     }
 
     /// Returns the protocol that every instance declares, by its metadata or else by its service; otherwise HTTP/1.1.

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
+use callboard::call::Removal;
 use callboard::endpoint::Endpoint;
 use parking_lot::Mutex;
 
@@ -30,8 +31,8 @@ pub(crate) enum Cut {
 /// An open tunnel.
 pub(crate) struct Tunnel {
     local: Arc<WorkerUpstream>,
-    /// The id, node and address of the instance.
-    instance: [Box<str>; 3],
+    /// The id and the address of the instance.
+    instance: [Box<str>; 2],
     state: Arc<ConnectionState>,
     is_half_closed: AtomicBool,
     cut: OnceLock<Cut>,
@@ -49,7 +50,7 @@ impl Tunnel {
     }
 
     pub(crate) fn log(&self, reason: Cut) {
-        let [instance, _, address] = self.instance.each_ref().map(|text| &**text);
+        let [instance, address] = self.instance.each_ref().map(|text| &**text);
         let (service, reason) = (&self.local.upstream.label, reason.to_string());
         tracing::warn!(service, instance, address, reason, "closed a connection");
     }
@@ -69,7 +70,7 @@ struct Row {
     tunnel: Weak<Tunnel>,
     activity: u32,
     idle_since: Instant,
-    removed_since: Option<Instant>,
+    removal: Removal,
 }
 
 impl Tunnels {
@@ -82,12 +83,17 @@ impl Tunnels {
     ) -> Arc<Tunnel> {
         let tunnel = Arc::new(Tunnel {
             local: Arc::clone(local),
-            instance: [instance.id(), instance.node(), instance.authority()].map(Box::from),
+            instance: [instance.id(), instance.authority()].map(Box::from),
             state: Arc::clone(state),
             is_half_closed: AtomicBool::new(false),
             cut: OnceLock::new(),
         });
-        let row = Row { tunnel: Arc::downgrade(&tunnel), activity: 0, idle_since: Instant::now(), removed_since: None };
+        let row = Row {
+            tunnel: Arc::downgrade(&tunnel),
+            activity: 0,
+            idle_since: Instant::now(),
+            removal: Removal::of(instance),
+        };
         self.0.lock().push(row);
         tunnel
     }
@@ -99,16 +105,16 @@ impl Tunnels {
             let Some(tunnel) = row.tunnel.upgrade() else { return false };
             let (timeouts, targets) = upstreams.entry(Arc::as_ptr(&tunnel.local)).or_insert_with(|| {
                 let upstream = tunnel.local.current();
-                (upstream.timeouts, upstream.targets())
+                (upstream.timeouts, upstream.connector.known_targets())
             });
             if row.activity != tunnel.state.activity() {
                 (row.activity, row.idle_since) = (tunnel.state.activity(), now);
             }
-            let [id, node, address] = &tunnel.instance;
-            row.removed_since = targets.exclude(id, node, address).then(|| row.removed_since.unwrap_or(now));
-            let cut = match (row.removed_since, tunnel.idle_max(timeouts)) {
-                (Some(since), _) if now - since >= timeouts.removed_grace => Cut::Removed(timeouts.removed_grace),
-                (_, Some(max)) if now - row.idle_since >= max => Cut::Idle(max),
+            let cut = match tunnel.idle_max(timeouts) {
+                _ if row.removal.is_due(targets.as_deref(), timeouts.removed_grace) => {
+                    Cut::Removed(timeouts.removed_grace)
+                }
+                Some(max) if now - row.idle_since >= max => Cut::Idle(max),
                 _ => return true,
             };
             tunnel.cut.get_or_init(|| cut);

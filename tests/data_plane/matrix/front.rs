@@ -1,14 +1,17 @@
 //! Every way to call, behind one interface.
 
+use std::cell::Cell;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::pin::Pin;
 use std::process::Command;
+use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 use callboard::Client;
 use callboard::balance::{BalancerSettings, PickRequest, Policy};
-use callboard::call::{ConnectSettings, Connector, HashKey, HttpSettings};
+use callboard::call::{ConnectSettings, Connector, HashKey, HttpSettings, REMOVED_GRACE};
 use callboard::catalog::Catalog;
 use callboard::directory::Directory;
 use callboard::endpoint::Endpoint;
@@ -22,7 +25,7 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tower::{BoxError, Layer, ServiceExt, service_fn};
 
-pub(super) const LIMIT: std::time::Duration = std::time::Duration::from_secs(60);
+pub(super) const LIMIT: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Front {
@@ -62,6 +65,10 @@ impl Front {
 /// What differs from the default settings with round robin.
 #[derive(Default, Clone, Copy)]
 pub(super) struct Options<'a> {
+    /// The name that is called, if it is not just the service.
+    pub(super) name: Option<&'a str>,
+    /// Whether a front for connections keeps one open, until the moment its instance leaves.
+    pub(super) pooled: bool,
     pub(super) tag: Option<&'static str>,
     pub(super) zone: Option<&'static str>,
     pub(super) hashing: bool,
@@ -69,6 +76,16 @@ pub(super) struct Options<'a> {
     /// Whether a sidecar for HTTP carries gRPC.
     pub(super) grpc: bool,
     pub(super) cache: Option<&'a Path>,
+}
+
+impl Options<'_> {
+    fn name(&self, front: Front) -> String {
+        self.name.map_or_else(|| front.service(), str::to_owned)
+    }
+
+    fn removed_grace(&self) -> Duration {
+        if self.pooled { Duration::ZERO } else { REMOVED_GRACE }
+    }
 }
 
 type Outcome = Result<HeaderMap, BoxError>;
@@ -92,7 +109,7 @@ impl Caller {
             Front::SidecarHttp | Front::SidecarTcp => sidecar(front, registry, options)?,
             _ => sdk(front, registry, options).await?,
         };
-        Ok(Self { service: front.service(), send, owner })
+        Ok(Self { service: options.name(front), send, owner })
     }
 
     /// Returns the headers of a successful response.
@@ -142,14 +159,37 @@ fn sending<S: Clone + 'static, B, E: Into<BoxError>, F: Future<Output = Result<R
     })
 }
 
+/// Sends all requests over one connection, and opens another after a failure.
+fn pooling<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
+    connect: impl AsyncFn() -> Result<S, BoxError> + 'static,
+) -> SendRequest {
+    sending(Rc::new((connect, Cell::new(None))), |pool, request| async move {
+        let (connect, idle) = &*pool;
+        let mut sender = match idle.take() {
+            Some(sender) => sender,
+            None => handshake(connect().await?).await?,
+        };
+        sender.ready().await?;
+        let response = sender.send_request(request).await?;
+        idle.set(Some(sender));
+        Ok::<_, BoxError>(response)
+    })
+}
+
+async fn handshake(
+    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+) -> hyper::Result<hyper::client::conn::http1::SendRequest<String>> {
+    let (sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
+    tokio::spawn(connection);
+    Ok(sender)
+}
+
 /// Sends one request over a connection.
 async fn exchange(
     stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     request: Request<String>,
 ) -> Result<Response<hyper::body::Incoming>, BoxError> {
-    let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-    tokio::spawn(connection);
-    Ok(sender.send_request(request).await?)
+    Ok(handshake(stream).await?.send_request(request).await?)
 }
 
 async fn sdk(front: Front, registry: SocketAddr, options: Options<'_>) -> Result<(SendRequest, Owner), BoxError> {
@@ -157,7 +197,7 @@ async fn sdk(front: Front, registry: SocketAddr, options: Options<'_>) -> Result
     if let Some(cache) = options.cache {
         builder = builder.cache_dir(cache);
     }
-    let (client, service) = (builder.discover_timeout(LIMIT / 2).build()?, front.service());
+    let (client, service) = (builder.discover_timeout(LIMIT / 2).build()?, options.name(front));
     let mut balancing = BalancerSettings::new(if options.hashing { Policy::RING_HASH } else { Policy::RoundRobin });
     if let Some(tag) = options.tag {
         balancing = balancing.only(tag, move |endpoint| endpoint.tags().iter().any(|given| **given == *tag));
@@ -200,11 +240,18 @@ async fn sdk(front: Front, registry: SocketAddr, options: Options<'_>) -> Result
             });
             sending(BalanceLayer::http(balancer).retry_undelivered().http_requests().layer(maker), ServiceExt::oneshot)
         }
+        Front::Connect if options.pooled => {
+            let connector = Connector::with(balancer, connect, budget).removed_grace(options.removed_grace());
+            pooling(async move || Ok(connector.connect(&PickRequest::any()).await?))
+        }
         Front::Connect => sending(Connector::with(balancer, connect, budget), by_connector),
         Front::Hyper => {
-            let connector = callboard::hyper::Connector::try_with(directory, connect, budget)?;
+            let connector = callboard::hyper::Connector::try_with(directory, connect, budget)?
+                .removed_grace(options.removed_grace());
             let mut builder = hyper_util::client::legacy::Client::builder(TokioExecutor::new());
-            sending(builder.pool_max_idle_per_host(0).build(connector), |web, request| web.request(request))
+            sending(builder.pool_max_idle_per_host(options.pooled.into()).build(connector), |web, request| {
+                web.request(request)
+            })
         }
         Front::SidecarHttp | Front::SidecarTcp => unreachable!("a sidecar is a process"),
     };
@@ -228,9 +275,9 @@ fn sidecar(front: Front, registry: SocketAddr, options: Options<'_>) -> Result<(
     let mut config = json!({
         "control": [format!("http://{registry}")],
         "cache_dir": options.cache,
-        "timeouts": {"discover": "30s"},
+        "timeouts": {"discover": "30s", "removed_grace": format!("{}s", options.removed_grace().as_secs())},
         "upstreams": [{
-            "service": front.service(), "listen": "127.0.0.1:0", "protocol": protocol, "tag": options.tag,
+            "service": options.name(front), "listen": "127.0.0.1:0", "protocol": protocol, "tag": options.tag,
             "policy": if options.hashing { hash } else { "round-robin" },
             "calls": {"zone": options.zone, "mesh": options.tls},
         }],
@@ -249,6 +296,10 @@ fn sidecar(front: Front, registry: SocketAddr, options: Options<'_>) -> Result<(
     let ports: Value = serde_json::from_str(&line)?;
     let address = |value: &Value| value.as_str().unwrap().parse::<SocketAddr>().unwrap();
     let upstream = address(ports["upstreams"].as_object().unwrap().values().next().unwrap());
+    let owner = Owner::Sidecar { admin: Http::new(address(&ports["admin"])), _process: process, _folder: folder };
+    if options.pooled {
+        return Ok((pooling(async move || Ok(tokio::net::TcpStream::connect(upstream).await?)), owner));
+    }
     let send = sending((upstream, options.grpc), |(upstream, is_grpc), mut request| async move {
         let stream = tokio::net::TcpStream::connect(upstream).await?;
         if !is_grpc {
@@ -260,5 +311,5 @@ fn sidecar(front: Front, registry: SocketAddr, options: Options<'_>) -> Result<(
         tokio::spawn(connection);
         Ok(sender.send_request(request).await?)
     });
-    Ok((send, Owner::Sidecar { admin: Http::new(address(&ports["admin"])), _process: process, _folder: folder }))
+    Ok((send, owner))
 }

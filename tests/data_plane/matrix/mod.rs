@@ -136,6 +136,53 @@ fn tags() {
 }
 
 #[test]
+fn name_syntax() {
+    row("name syntax", async |cell| {
+        cell.start("", &["a", "b"]).await;
+        let service = cell.front.service();
+        let query = json!({"Name": service, "Service": {"Service": service, "Tags": ["a"]}});
+        let _ = cell.node.request("POST", "/v1/query", query.to_string().as_bytes())?.ok();
+        for (form, reached) in [
+            ("NAME.service.consul", "a b"),
+            ("B.NAME.Service.Consul.", "b"),
+            ("NAME.service.dc1.consul", "a b"),
+            ("b.NAME.service.dc1.consul", "b"),
+            ("NAME.query.consul", "a"),
+        ] {
+            let name = form.replace("NAME", &service);
+            let caller = cell.caller(Options { name: Some(&name), ..Options::default() }).await?;
+            assert_eq!(caller.reached("POST", "/").await, reached, "{name}");
+        }
+        Ok(())
+    });
+}
+
+#[test]
+fn open_connections() {
+    row("an open connection ends when its instance leaves", async |cell| {
+        let service = cell.front.service();
+        let (old, new) = (instance::healthy("old", None).await, instance::healthy("new", None).await);
+        let register = |port: u16, tag: &str| {
+            let id = format!("{service}-{port}");
+            let instance = json!({"ID": id, "Name": service, "Address": "127.0.0.1", "Port": port, "Tags": [tag]});
+            cell.node.put_json("/v1/agent/service/register", &instance);
+        };
+        register(old, "primary");
+        let name = format!("primary.{service}.service.consul");
+        let caller = cell.caller(Options { name: Some(&name), pooled: true, ..Options::default() }).await?;
+        assert_eq!(caller.reached("POST", "/").await, "old");
+        let reaches = async |name: &str| caller.call("POST", "/").await.is_ok_and(|it| it["instance"] == name);
+        register(old, "replica");
+        register(new, "primary");
+        until("calls follow the tag", async || reaches("new").await).await;
+        let _ = cell.node.put(&format!("/v1/agent/service/deregister/{service}-{new}"), "").ok();
+        register(old, "primary");
+        until("calls leave a deregistered instance", async || reaches("old").await).await;
+        Ok(())
+    });
+}
+
+#[test]
 fn zones() {
     row("zones", async |cell| {
         cell.start("", &["near", "far"]).await;

@@ -1,6 +1,7 @@
 //! TCP connections: which endpoint is selected, and what the stream reports about it.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use callboard::balance::{PickRequest, Policy};
 use callboard::connect::{ConnectSettings, Connector};
@@ -76,4 +77,29 @@ async fn an_error_lists_all_attempts_and_retries_need_budget() {
     assert!(error.budget_spent && error.attempts.len() == 1);
     let error = Connector::new(catalog(&[]).balancer("users", Policy::RoundRobin)).connect(&PickRequest::any()).await;
     assert_eq!(error.unwrap_err().reason, Reason::NoEndpoint);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stream_ends_after_the_grace_unless_its_instance_returns() {
+    let (dialer, _listener) = callboard::http::memory();
+    let settings = ConnectSettings { dialer: callboard::http::Dialer::Memory(dialer), ..ConnectSettings::default() };
+    let catalog = catalog(&[([127, 0, 0, 1], 1).into()]);
+    let connector = Connector::with(catalog.balancer("users", Policy::RoundRobin), settings, Arc::default());
+    let connect = async || connector.connect(&PickRequest::any()).await.unwrap();
+    let (mut idle, mut reading, mut writing) = (connect().await, connect().await, connect().await);
+    let blocked = [
+        tokio::spawn(async move { reading.read_u8().await.unwrap_err() }),
+        tokio::spawn(async move { writing.write_all(&vec![0; 1 << 20]).await.unwrap_err() }),
+    ];
+    for listed in [None, Some(idle.endpoint().clone()), None] {
+        catalog.set("users", listed);
+        tokio::time::sleep(Duration::from_secs(28)).await;
+        idle.write_all(b"a").await.unwrap();
+    }
+    tokio::time::sleep(Duration::from_secs(4)).await;
+    assert_eq!(idle.write_all(b"a").await.unwrap_err().kind(), std::io::ErrorKind::ConnectionReset);
+    for task in blocked {
+        assert!(task.is_finished());
+        assert_eq!(task.await.unwrap().kind(), std::io::ErrorKind::ConnectionReset);
+    }
 }

@@ -102,6 +102,7 @@ first_calls! { the_layer_for_tower_waits_and_follows_rules: by_tower }
 
 #[cfg(feature = "reqwest")]
 #[tokio::test]
+#[allow(deprecated, reason = "the resolver must keep working")]
 async fn the_resolver_for_reqwest_waits() {
     let (registry, _) = registry().await;
     let client = registry.client().unwrap();

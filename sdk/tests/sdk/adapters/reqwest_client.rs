@@ -6,7 +6,7 @@ use std::time::Duration;
 use callboard::balance::{Policy, hash};
 use callboard::catalog::Catalog;
 use callboard::directory::Directory;
-use callboard::reqwest::{Balance, Resolver};
+use callboard::reqwest::Balance;
 use callboard::tower::{HashKey, Reason, RetryBudget};
 use reqwest_middleware::{ClientBuilder, ClientWithMiddleware, Error};
 use tokio::io::AsyncReadExt;
@@ -144,10 +144,14 @@ async fn a_hash_key_selects_an_endpoint_and_other_hosts_are_not_balanced() {
 }
 
 #[tokio::test]
+#[allow(deprecated, reason = "the resolver must keep working")]
 async fn the_resolver_offers_endpoints_with_their_ports() {
     let (address, received) = echo().await;
     let catalog = catalog(&[closed_port().await, address]);
-    let client = reqwest::Client::builder().dns_resolver(Resolver::new(round_robin(&catalog))).build().unwrap();
+    let client = reqwest::Client::builder()
+        .dns_resolver(callboard::reqwest::Resolver::new(round_robin(&catalog)))
+        .build()
+        .unwrap();
     for _ in 0..4 {
         assert_eq!(client.get("http://users/a").send().await.unwrap().text().await.unwrap(), "GET /a users");
     }
@@ -155,7 +159,7 @@ async fn the_resolver_offers_endpoints_with_their_ports() {
     let url = format!("http://users:{}/b", address.port());
     assert_eq!(client.get(&url).send().await.unwrap().status(), 200, "a port in the URL is used");
     catalog.set("users", []);
-    let client = reqwest::Client::builder().dns_resolver(Resolver::new(&catalog)).build().unwrap();
+    let client = reqwest::Client::builder().dns_resolver(callboard::reqwest::Resolver::new(&catalog)).build().unwrap();
     let error = client.get("http://users/").send().await.unwrap_err();
     let mut cause: &dyn std::error::Error = &error;
     while let Some(next) = cause.source() {

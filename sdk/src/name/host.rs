@@ -1,13 +1,10 @@
-//! Parses the authority of a request on the shared outbound port, such as `payments.service.consul:8080`.
-//!
-//! Only the name is parsed here; the SDK knows whether the service exists. Called by `outbound`, once for each
-//! authority and worker.
+//! Parses a host with the syntax of the registry's DNS, such as `payments.service.consul:8080`. Pure.
 
 use callboard_proto::name::ServiceName;
 
 /// Why an authority names no service.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum RouteError {
+pub enum HostError {
     /// The request names no host.
     #[error("the request names no host; send a Host header or an absolute URI such as http://NAME.service.{domain}/")]
     Missing {
@@ -37,37 +34,41 @@ pub(crate) enum RouteError {
 
 /// The service that an authority names.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub(crate) struct Route {
+pub struct Host {
     /// The service, lower case.
-    pub(crate) service: ServiceName,
+    pub service: ServiceName,
     /// The tag that an instance must have.
-    pub(crate) tag: Option<String>,
+    pub tag: Option<String>,
     /// The datacenter, if the name contains one.
-    pub(crate) datacenter: Option<String>,
+    pub datacenter: Option<String>,
 }
 
 /// The longest accepted host: the longest name in DNS.
 const HOST_MAX: usize = 253;
 
-/// Parses an authority of the form `[TAG.]NAME.service[.PORT_NAME.port][.DATACENTER].DOMAIN[.][:PORT]`, in any case.
+/// Parses an authority of the form `[TAG.]NAME.service[.PORT_NAME.port][.DATACENTER].DOMAIN[.][:PORT]`, in any case. A
+/// single label other than `localhost` is a service too.
 ///
 /// The port is ignored: the catalog contains the port of each instance.
 ///
 /// # Errors
 /// When the host is missing, outside `domain`, or not of that form.
-pub(crate) fn route(authority: &str, domain: &str) -> Result<Route, RouteError> {
+pub fn parse_host(authority: &str, domain: &str) -> Result<Host, HostError> {
     let host = host_of(authority);
     if host.is_empty() {
-        return Err(RouteError::Missing { domain: domain.to_owned() });
+        return Err(HostError::Missing { domain: domain.to_owned() });
     }
     let shown = || host.chars().take(100).collect::<String>();
-    let foreign = || RouteError::Foreign { host: shown(), domain: domain.to_owned() };
-    let malformed = || RouteError::Malformed { host: shown(), domain: domain.to_owned() };
+    let foreign = || HostError::Foreign { host: shown(), domain: domain.to_owned() };
+    let malformed = || HostError::Malformed { host: shown(), domain: domain.to_owned() };
     if host.len() > HOST_MAX {
         return Err(foreign());
     }
     let lower = host.to_ascii_lowercase();
     let lower = lower.strip_suffix('.').unwrap_or(&lower);
+    if is_single_label(lower) {
+        return Ok(Host { service: ServiceName::parse(lower).map_err(|_| malformed())?, tag: None, datacenter: None });
+    }
     let inside = lower.strip_suffix(domain).and_then(|rest| rest.strip_suffix('.')).ok_or_else(foreign)?;
 
     let mut labels: Vec<&str> = inside.split('.').collect();
@@ -79,8 +80,8 @@ pub(crate) fn route(authority: &str, domain: &str) -> Result<Route, RouteError> 
     let (front, datacenter) = match labels.as_slice() {
         [front @ .., "service"] => (front, None),
         [front @ .., "service", datacenter] => (front, Some((*datacenter).to_owned())),
-        [query @ .., "query"] => return query_route(query, None).ok_or_else(malformed),
-        [query @ .., "query", datacenter] => return query_route(query, Some(datacenter)).ok_or_else(malformed),
+        [query @ .., "query"] => return query_host(query, None).ok_or_else(malformed),
+        [query @ .., "query", datacenter] => return query_host(query, Some(datacenter)).ok_or_else(malformed),
         _ => return Err(malformed()),
     };
     let (name, tag) = match front {
@@ -92,15 +93,19 @@ pub(crate) fn route(authority: &str, domain: &str) -> Result<Route, RouteError> 
         [tag, name] => (*name, Some(*tag)),
         _ => return Err(malformed()),
     };
-    let at_port = port.map(|port| callboard::watch::at_port(name, port));
+    let at_port = port.map(|port| crate::watch::at_port(name, port));
     let service = ServiceName::parse(at_port.as_deref().unwrap_or(name)).map_err(|_| malformed())?;
-    Ok(Route { service, tag: tag.map(str::to_owned), datacenter })
+    Ok(Host { service, tag: tag.map(str::to_owned), datacenter })
 }
 
-/// Returns the route of `NAME.query[.DATACENTER].DOMAIN`. The name of a prepared query may have several labels.
-fn query_route(query: &[&str], datacenter: Option<&str>) -> Option<Route> {
-    let service = ServiceName::parse(&(query.join(".") + callboard::watch::QUERY_SUFFIX)).ok()?;
-    (!query.is_empty()).then(|| Route { service, tag: None, datacenter: datacenter.map(str::to_owned) })
+/// Returns the meaning of `NAME.query[.DATACENTER].DOMAIN`. The name of a prepared query may have several labels.
+fn query_host(query: &[&str], datacenter: Option<&str>) -> Option<Host> {
+    let service = ServiceName::parse(&(query.join(".") + crate::watch::QUERY_SUFFIX)).ok()?;
+    (!query.is_empty()).then(|| Host { service, tag: None, datacenter: datacenter.map(str::to_owned) })
+}
+
+pub(crate) fn is_single_label(host: &str) -> bool {
+    !host.is_empty() && !host.contains(['.', ':', '[']) && !host.eq_ignore_ascii_case("localhost")
 }
 
 /// Removes the port from an authority.
@@ -117,16 +122,16 @@ mod tests {
     use proptest::prelude::*;
 
     fn shown(authority: &str) -> String {
-        match route(authority, "consul") {
-            Ok(route) => format!(
+        match parse_host(authority, "consul") {
+            Ok(host) => format!(
                 "{} tag={} dc={}",
-                route.service.as_str(),
-                route.tag.as_deref().unwrap_or("-"),
-                route.datacenter.as_deref().unwrap_or("-")
+                host.service.as_str(),
+                host.tag.as_deref().unwrap_or("-"),
+                host.datacenter.as_deref().unwrap_or("-")
             ),
-            Err(RouteError::Missing { .. }) => "missing".into(),
-            Err(RouteError::Foreign { .. }) => "foreign".into(),
-            Err(RouteError::Malformed { .. }) => "malformed".into(),
+            Err(HostError::Missing { .. }) => "missing".into(),
+            Err(HostError::Foreign { .. }) => "foreign".into(),
+            Err(HostError::Malformed { .. }) => "malformed".into(),
         }
     }
 
@@ -148,8 +153,8 @@ mod tests {
             ("localhost:9100", "foreign"),
             ("127.0.0.1:9100", "foreign"),
             ("[::1]:9100", "foreign"),
-            ("notconsul", "foreign"),
-            ("consul", "foreign"),
+            ("a.notconsul", "foreign"),
+            ("Payments:80", "payments tag=- dc=-"),
             (".consul", "malformed"),
             ("service.consul", "malformed"),
             ("payments.consul", "malformed"),
@@ -165,12 +170,12 @@ mod tests {
     proptest! {
         #[test]
         fn any_text_is_parsed_without_a_panic(authority in ".{0,300}") {
-            let _ = route(&authority, "consul");
+            let _ = parse_host(&authority, "consul");
         }
 
         #[test]
         fn a_valid_service_name_is_parsed_unchanged(name in "[a-z][a-z0-9-]{0,30}[a-z0-9]", port in any::<u16>()) {
-            let read = route(&format!("{name}.service.consul:{port}"), "consul").unwrap();
+            let read = parse_host(&format!("{name}.service.consul:{port}"), "consul").unwrap();
             prop_assert_eq!(read.service.as_str(), name);
             prop_assert_eq!(read.tag, None);
         }

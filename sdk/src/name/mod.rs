@@ -1,0 +1,7 @@
+//! The syntax of names, which every way to call shares with the sidecar.
+
+pub(crate) mod host;
+mod selector;
+
+pub use host::{Host, HostError, parse_host};
+pub use selector::{DOMAIN, Selector};
