@@ -88,12 +88,12 @@ pub use trace_context::{TraceContext, TraceParent};
 #[cfg(feature = "tower")]
 pub(crate) use self::{
     attempt_log::{AttemptLog, OpenAttempt},
-    judged_body::JudgedBody,
     plan::CallTarget,
 };
 #[cfg(any(feature = "reqwest", feature = "tower"))]
 pub(crate) use self::{
     destination::Destination,
+    judged_body::JudgedBody,
     plan::{CallPlan, Subject},
     time_limits::TimeLimits,
 };

@@ -59,6 +59,7 @@ impl<B: Body, G> HeldBody<B, G> {
     }
 
     /// Wraps the body of an endpoint's response.
+    #[cfg(feature = "tower")]
     pub(super) fn judged(body: B, judged: JudgedBody) -> Self {
         let judged = (!body.is_end_stream()).then_some(judged);
         Self { body, guard: None, awaits_status: false, judged }
