@@ -109,8 +109,9 @@ pub enum Error {
     /// The registry no longer lists most of a service's endpoints, but some of them still accept connections. The
     /// previous snapshot is kept for now.
     #[error(
-        "watching {service}: the registry no longer lists {missing} endpoints (now {listed}), but {answered} of {dialled} \
-         dialed still accept connections; keeping the previous snapshot"
+        "watching {service}: the registry no longer lists {missing} endpoints{} (now {listed}), but {answered} of {dialled} \
+         dialed still accept connections; keeping the previous snapshot",
+        if listed < missing { "" } else { " as healthy at their addresses" }
     )]
     Doubted {
         /// The service.

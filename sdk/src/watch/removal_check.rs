@@ -27,7 +27,8 @@ impl RemovalCheck {
         let mut attempts = tokio::task::JoinSet::new();
         for _ in 0..self.samples.min(missing.len()) {
             let member = missing.swap_remove(fastrand::usize(..missing.len()));
-            let moved_to = listed.iter().rfind(|row| row.identity() == member.endpoint().identity()).cloned();
+            let moved_to = listed.iter().rfind(|row| row.identity() == member.endpoint().identity());
+            let moved_to = moved_to.filter(|row| row.authority() != member.endpoint().authority()).cloned();
             attempts.spawn(is_lost(dialer.clone(), member, moved_to, self.timeout));
         }
         while let Some(lost) = attempts.join_next().await {

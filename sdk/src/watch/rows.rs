@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use callboard_proto::CheckStatus;
 use callboard_proto::api::health::ServiceEntry;
-use callboard_proto::check::{AggregatedStatus, CALLERS_VERDICT};
+use callboard_proto::check::{AggregatedStatus, CALLERS_VERDICT, SERF_HEALTH};
 use callboard_proto::instance::STARTED_META;
 
 use crate::endpoint::{Endpoint, Health, Proxied};
@@ -20,6 +20,13 @@ const ZONE: &str = "zone";
 pub fn endpoints(body: &[u8]) -> Result<Vec<Endpoint>, serde_json::Error> {
     let entries: Vec<ServiceEntry> = serde_json::from_slice(body)?;
     Ok(entries.iter().map(endpoint).collect())
+}
+
+/// Returns whether an instance is critical only because the registry has not heard from it or from its agent.
+pub(super) fn is_unheard(entry: &ServiceEntry) -> bool {
+    let mut critical = entry.checks.iter().filter(|check| check.status == CheckStatus::Critical).peekable();
+    critical.peek().is_some()
+        && critical.all(|check| check.id.as_str() == SERF_HEALTH || check.output.starts_with("TTL expired"))
 }
 
 /// Converts one row.

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use callboard_proto::api::health::ServiceEntry;
 use callboard_proto::api::meta::ReadMeta;
 use callboard_proto::api::query::{ReadOptions, SLOTS_PARAM, escape};
 use callboard_proto::{Index, ServiceName, spill};
@@ -25,7 +26,7 @@ use super::prepared_query;
 use super::query_loop::{no_leader, query_settings, read_options};
 use super::rate_limit::TokenBucket;
 use super::removal_check::RemovalCheck;
-use super::rows::endpoints;
+use super::rows::{endpoints, is_unheard};
 use super::service_state::{Origin, ServiceState};
 use crate::catalog::{Change, Member, Snapshot};
 use crate::endpoint::Endpoint;
@@ -50,6 +51,8 @@ pub(crate) struct ServiceLoop {
     removal_check: RemovalCheck,
     changes: Option<ChangeStream>,
     is_connect: bool,
+    /// Whether a query has failed since the last published response.
+    has_failed: bool,
     /// Told of endpoints that declare mutual TLS.
     mesh_seen: Arc<Notify>,
 }
@@ -83,6 +86,7 @@ impl ServiceLoop {
             removal_check: RemovalCheck::new(endpoint_dialer, &removal),
             changes: None,
             is_connect: false,
+            has_failed: false,
             mesh_seen,
         }
     }
@@ -117,7 +121,7 @@ impl ServiceLoop {
             };
             let old = self.shared.newest();
             let missing = match &response {
-                Ok(rows) if rows.gone.is_none() => self.removal_guard.missing(&old, &rows.endpoints, rows.meta.index.0),
+                Ok(rows) if rows.gone.is_none() => self.missing(&old, rows),
                 Ok(_) | Err(_) => Vec::new(),
             };
             let reply = match &response {
@@ -197,6 +201,7 @@ impl ServiceLoop {
 
     async fn accept(&mut self, rows: Rows) {
         self.removal_guard.settle();
+        self.has_failed = false;
         if rows.endpoints.iter().any(|endpoint| endpoint.mesh_service.is_some()) {
             self.mesh_seen.notify_one();
         }
@@ -217,6 +222,21 @@ impl ServiceLoop {
             Some(_) if !rows.meta.known_leader => self.shared.cut_off(rows.meta.last_contact, Instant::now()),
             _ => self.shared.confirm(Instant::now()),
         }
+    }
+
+    /// Returns the endpoints that a complete response removes, if they are suspiciously many. A registry that was cut off
+    /// has missed all heartbeats, and this client may be back before the first of them.
+    fn missing(&self, old: &Snapshot, rows: &Rows) -> Vec<Arc<Member>> {
+        let mut missing = self.removal_guard.missing(old, &rows.endpoints, rows.meta.index.0);
+        if self.has_failed
+            && rows.endpoints.iter().all(|row| row.weight_effective() == 0)
+            && let Some(Ok(entries)) = rows.body.as_deref().map(serde_json::from_slice::<Vec<ServiceEntry>>)
+        {
+            let unheard = entries.iter().filter(|entry| is_unheard(entry));
+            let known = unheard.filter_map(|entry| old.find(entry.service.id.as_str(), entry.node.node.as_str()));
+            missing.extend(known.filter(|member| member.endpoint().weight_effective() > 0).cloned());
+        }
+        missing
     }
 
     /// Connects to a few of the missing endpoints, and decides whether the update is applied.
@@ -257,7 +277,7 @@ impl ServiceLoop {
     }
 
     /// Records a failure. Only the first one in a row is a warning.
-    fn failed(&self, error: Option<Error>, failures_before: u32, retry_after: Duration) {
+    fn failed(&mut self, error: Option<Error>, failures_before: u32, retry_after: Duration) {
         let error = error.unwrap_or_else(|| no_leader(format!("watching {}", self.service)));
         let (text, retry_ms) = (chain(&error), retry_after.as_millis() as u64);
         if failures_before == 0 {
@@ -265,6 +285,7 @@ impl ServiceLoop {
         } else {
             debug!(service = %self.service, error = text, retry_ms, "watch failed again");
         }
+        self.has_failed = true;
         self.shared.fail(error);
     }
 

@@ -271,6 +271,29 @@ async fn a_mass_removal_is_withheld_while_the_endpoints_accept_connections() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn heartbeats_that_an_outage_of_the_registry_lost_remove_no_endpoint() {
+    for (is_away, output, callable) in [(true, "TTL expired", 1), (true, "disk full", 0), (false, "TTL expired", 0)] {
+        let registry = Registry::start();
+        registry.add("web", "a", 1);
+        let (memory, _listener) = callboard::http::memory();
+        let client = registry.builder().mass_removal_dialer(callboard::http::Dialer::Memory(memory)).build().unwrap();
+        let mut watch = client.watch("web").unwrap();
+        watch.ready(1, LONG).await.unwrap();
+        if is_away {
+            registry.fault("", "/", Fault::Close);
+            registry.hang_up();
+        }
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        assert!(registry.set_status("a", CheckStatus::Critical, output));
+        registry.heal();
+        tokio::time::sleep(Duration::from_secs(20)).await;
+        assert_eq!((watch.snapshot().eligible_len(), watch.held().is_some()), (callable, callable > 0), "{output}");
+        tokio::time::sleep(Duration::from_secs(30)).await;
+        assert_eq!(watch.snapshot().eligible_len(), 0, "without a heartbeat, the registry is believed in the end");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_mass_removal_of_unreachable_endpoints_is_applied_immediately() {
     let registry = Registry::start();
     for id in ["a", "b", "c", "d"] {
