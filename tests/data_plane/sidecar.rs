@@ -254,7 +254,7 @@ fn an_early_response_is_delivered_despite_an_unread_body() {
     let outbound = sidecar.address(&sidecar.said["outbound"]);
     // More than the socket buffers can hold.
     let body = vec![b'x'; 8_000_000];
-    let chunked = b"POST / HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n";
+    let chunked = b"POST / HTTP/1.1\r\nHost: a.example\r\nTransfer-Encoding: chunked\r\n\r\n";
     let chunks = [chunked, &b"700000\r\n"[..], &body[..0x70_0000], b"\r\n0\r\n\r\n"].concat();
     for (whose, http, statuses) in [
         ("no endpoint", sidecar.upstream("missing"), &[503][..]),
