@@ -35,7 +35,7 @@ impl<P> Upstream<P> {
     }
 
     /// Returns the listed endpoints once for each snapshot, so that the pool can forget the others.
-    pub(crate) fn changed_endpoints(&self, balancer: &Balancer) -> Option<HashSet<EndpointKey>> {
+    pub(super) fn changed_endpoints(&self, balancer: &Balancer) -> Option<HashSet<EndpointKey>> {
         let snapshot = balancer.snapshot();
         (self.generation.swap(snapshot.generation(), Relaxed) != snapshot.generation())
             .then(|| snapshot.members().iter().map(|member| member.stats().key()).collect())

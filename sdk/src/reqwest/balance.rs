@@ -3,18 +3,23 @@
 use std::collections::HashMap;
 use std::fmt;
 use std::future::Future;
+use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
 
+use bytes::Bytes;
 use http::header::HOST;
 use http::request::Parts;
 use http::{Extensions, HeaderValue, Uri};
+use http_body::Body as _;
+use http_body_util::{BodyExt as _, Empty};
 use parking_lot::Mutex;
 use reqwest::{Body, Request, Response, Url};
 use reqwest_middleware::{Error, Middleware, Next, Result};
 
 use super::proxy::Proxies;
-use super::transport::{IdleConnections, Sender};
+use super::transport::Sender;
 use crate::balance::{Balancer, PickRequest};
 use crate::call::{CallPlan, Deadline, Destination, HttpSettings, Subject, TimeLimits, Upstream};
 use crate::directory::Directory;
@@ -28,15 +33,18 @@ use crate::retry::RetryBudget;
 /// of [`crate::Client::http`].
 ///
 /// For hash policies the request's extensions contain a [`crate::call::HashKey`]. Failures are a [`crate::tower::CallError`] within
-/// [`Error::Middleware`]; errors of other middlewares stay as they are. A relative redirect stays with its endpoint;
-/// one that names a service again needs the resolver as well.
+/// [`Error::Middleware`]. Timeouts that are set in reqwest, failures after a redirect and errors of other middlewares stay
+/// as they are.
 ///
-/// Build the client with `redirect(Policy::none())` if services redirect requests that are not idempotent. A location
-/// that reqwest cannot reach looks like an unreachable endpoint, so the request would be sent again.
+/// The client keeps its settings, with these limits, which [`crate::Client::service`] does not have:
 ///
-/// reqwest does not tell when it connects. So where it has no idle connection, the middleware first opens one of its own
-/// and closes it, to skip a host that does not respond within the connect timeout. And reqwest sees only the endpoint's
-/// address, so a service that `no_proxy` names is called by a second client: [`Self::direct_client`].
+/// - **Add this middleware last.** It learns from the body whether a request was sent, so later middlewares see every
+///   body as a stream. One that refuses a stream gets the plain request, and then only idempotent requests are retried.
+/// - reqwest sends the same `Host` after a redirect. If services redirect to other hosts, use [`Self::address_as_host`].
+/// - A redirect that needs the body again, such as 307, is followed within the endpoint regardless of the client's
+///   policy. One to another host is returned.
+/// - reqwest applies `no_proxy` to the endpoint's address. If the variable exempts only the name of the service, the
+///   request is refused unless there is a [`Self::direct_client`].
 ///
 /// ```
 /// use callboard::catalog::Catalog;
@@ -56,11 +64,12 @@ pub struct Balance {
     budget: Arc<RetryBudget>,
     /// None if connections are left to reqwest.
     proxies: Option<Arc<Proxies>>,
+    address_as_host: bool,
     upstreams: Arc<Mutex<Upstreams>>,
 }
 
 /// By the name of the service.
-type Upstreams = HashMap<Arc<str>, Arc<Upstream<IdleConnections>>>;
+type Upstreams = HashMap<Arc<str>, Arc<Upstream<()>>>;
 
 impl Balance {
     /// Builds the middleware over a client, a fixed catalog or a directory, with three attempts at most and its own
@@ -76,7 +85,14 @@ impl Balance {
     pub fn with(directory: impl Into<Directory>, attempts_max: usize, budget: Arc<RetryBudget>) -> Self {
         let (settings, proxies) =
             (HttpSettings::without_timeout(attempts_max), Some(Arc::new(Proxies::from_env(None))));
-        Self { directory: directory.into(), settings, budget, proxies, upstreams: Arc::default() }
+        Self {
+            directory: directory.into(),
+            settings,
+            budget,
+            proxies,
+            address_as_host: false,
+            upstreams: Arc::default(),
+        }
     }
 
     /// Sets timeouts, retries, hedging and limits, as for [`crate::Client::http_with`].
@@ -100,18 +116,23 @@ impl Balance {
     }
 
     /// Sets the client for services that the variable `no_proxy` exempts by name, while `http_proxy` applies to the
-    /// addresses of their endpoints. Build it with `no_proxy()`. Later middlewares do not see its requests. The default
-    /// is a client without further settings, whose first use is logged.
+    /// addresses of their endpoints. Build it with `no_proxy()`. Later middlewares do not see its requests.
     #[must_use]
     pub fn direct_client(self, client: reqwest::Client) -> Self {
         Self { proxies: Some(Arc::new(Proxies::from_env(Some(client)))), ..self }
     }
 
-    /// Sends every request through the remaining middlewares and the client, without a connection of its own and without
+    /// Sends every request through the remaining middlewares and the client, without a connect timeout and without
     /// regard to `no_proxy`. For a client whose proxy settings are made in code; give it a `connect_timeout`.
     #[must_use]
     pub fn leave_connections_to_reqwest(self) -> Self {
         Self { proxies: None, ..self }
+    }
+
+    /// Sends the endpoint's address as `Host` unless a request has that header, so that it changes after a redirect.
+    #[must_use]
+    pub fn address_as_host(self) -> Self {
+        Self { address_as_host: true, ..self }
     }
 
     async fn call(&self, mut request: Request, extensions: &mut Extensions, next: Next<'_>) -> Result<Response> {
@@ -119,6 +140,7 @@ impl Balance {
         let Some(service) = host.and_then(Directory::service_of) else { return next.run(request, extensions).await };
         let balancer = self.directory.balancer(service).map_err(Error::middleware)?;
         let destination = Destination::new(balancer, Arc::clone(&self.budget));
+        let omits_host = self.address_as_host && !request.headers().contains_key(HOST);
         let (mut head, body) = take_parts(&mut request, extensions)?;
         let timeout = request.timeout().copied().map(Deadline::after);
         if let Some(deadline) = timeout.into_iter().chain(head.extensions.remove()).min() {
@@ -130,26 +152,21 @@ impl Balance {
         let subject = Subject::Request(&mut head);
         let plan = CallPlan::new(&destination, rules.as_deref(), &self.settings, limits, subject, PickRequest::any());
         let upstream = self.upstream(plan.target.balancer);
-        let sender =
-            Sender { template: request, next, extensions: Mutex::new(extensions), idle: &upstream.pool, proxies };
+        let sender = Sender { template: request, next, extensions: Mutex::new(extensions), proxies, omits_host };
         let request = Box::new(http::Request::from_parts(head, body));
         let failed = |error| into_error(error, timeout);
         let mut attempts = upstream.prepare(&plan, &sender, request, None).map_err(failed)?;
         Ok(attempts.run().await.map_err(failed)?.map(Body::wrap).into())
     }
 
-    fn upstream(&self, balancer: &Balancer) -> Arc<Upstream<IdleConnections>> {
-        let new = || Arc::new(Upstream::new(&self.settings, IdleConnections::new(self.settings.pool.idle_timeout)));
+    fn upstream(&self, balancer: &Balancer) -> Arc<Upstream<()>> {
+        let new = || Arc::new(Upstream::new(&self.settings, ()));
         let snapshot = balancer.snapshot();
         // Unknown names from URLs must not fill the map.
         if snapshot.members().is_empty() {
             return new();
         }
-        let upstream = Arc::clone(self.upstreams.lock().entry(Arc::clone(snapshot.service())).or_insert_with(new));
-        if let Some(listed) = upstream.changed_endpoints(balancer) {
-            upstream.pool.retain(&listed);
-        }
-        upstream
+        Arc::clone(self.upstreams.lock().entry(Arc::clone(snapshot.service())).or_insert_with(new))
     }
 }
 
@@ -209,8 +226,24 @@ fn into_error(mut error: Box<CallError>, timeout: Option<Deadline>) -> Error {
     if let Some(Ok(error)) = of_middleware.map(|attempt| attempt.cause.downcast()) {
         return *error;
     }
+    let of_client =
+        error.attempts.pop_if(|attempt| attempt.cause.downcast_ref().is_some_and(reqwest::Error::is_timeout));
+    if let Some(Ok(error)) = of_client.map(|attempt| attempt.cause.downcast()) {
+        return Error::Reqwest(*error);
+    }
     if error.reason == Reason::Deadline && timeout.is_some_and(|timeout| timeout.left().is_none()) {
         error.reason = Reason::Timeout;
+        return Error::Reqwest(timed_out(error.into()));
     }
     Error::middleware(crate::Error::from(error))
+}
+
+/// Returns an error for which `is_timeout` is true. reqwest has no constructor, but converts the errors of bodies.
+fn timed_out(cause: crate::Error) -> reqwest::Error {
+    let cause = io::Error::new(io::ErrorKind::TimedOut, cause);
+    let failing = Empty::<Bytes>::new().map_err(io::Error::other).with_trailers(std::future::ready(Some(Err(cause))));
+    match Pin::new(&mut Body::wrap(failing)).poll_frame(&mut Context::from_waker(Waker::noop())) {
+        Poll::Ready(Some(Err(error))) => error,
+        _ => unreachable!("the body has nothing but its error"),
+    }
 }

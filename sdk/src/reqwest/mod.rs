@@ -4,6 +4,7 @@
 //! records outcomes, and counts a call until its body has ended. It leaves hosts unchanged that are not services.
 
 mod balance;
+mod progress;
 mod proxy;
 mod resolver;
 mod transport;

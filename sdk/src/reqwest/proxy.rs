@@ -1,20 +1,18 @@
 //! Applies `no_proxy` to the name of a service. reqwest would apply it to the address of the endpoint.
 
-use std::sync::OnceLock;
-
 use http::Uri;
 use hyper_util::client::proxy::matcher::Matcher;
 use reqwest::{Client, Url};
 
-/// The proxies that the environment sets, and a client that uses none.
+/// The proxies that the environment sets, and the application's client that uses none.
 pub(super) struct Proxies {
     matcher: Matcher,
-    direct: OnceLock<Client>,
+    direct: Option<Client>,
 }
 
 impl Proxies {
     pub(super) fn from_env(direct: Option<Client>) -> Self {
-        Self { matcher: Matcher::from_env(), direct: direct.map(OnceLock::from).unwrap_or_default() }
+        Self { matcher: Matcher::from_env(), direct }
     }
 
     /// Returns whether requests for a URI go through a proxy.
@@ -23,16 +21,17 @@ impl Proxies {
     }
 
     /// Returns the client that reaches an endpoint without a proxy; none if every client does.
-    pub(super) fn bypass(&self, endpoint: &Url) -> reqwest::Result<Option<&Client>> {
+    pub(super) fn bypass(&self, endpoint: &Url) -> Result<Option<&Client>, crate::Error> {
         if !endpoint.as_str().parse().is_ok_and(|uri| self.apply_to(&uri)) {
             return Ok(None);
         }
-        if self.direct.get().is_none() && self.direct.set(Client::builder().no_proxy().build()?).is_ok() {
-            tracing::warn!(
-                "no_proxy names a service but not its addresses, so it is called without the settings of the reqwest \
-                 client and without later middlewares; add the addresses, or set Balance::direct_client"
-            );
-        }
-        Ok(self.direct.get())
+        self.direct.as_ref().map(Some).ok_or_else(|| crate::Error::Config {
+            setting: "no_proxy",
+            reason: format!(
+                "names the service but not its address {}, which reqwest would call through the proxy; add the address \
+                 or its network, or set Balance::direct_client",
+                endpoint.host_str().unwrap_or_default()
+            ),
+        })
     }
 }

@@ -1,48 +1,25 @@
 //! Sends one attempt of a call through the remaining middlewares and reqwest's client.
 
-use std::collections::{HashMap, HashSet};
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 use std::time::Duration;
 
-use http::header::CONNECTION;
-use http::{Extensions, Version};
+use http::header::{HOST, LOCATION};
+use http::{Extensions, Method};
 use http_body::Body as _;
 use http_body_util::BodyExt as _;
 use http_body_util::combinators::MapErr;
 use parking_lot::Mutex;
 use reqwest::{Body, Request, Response, ResponseBuilderExt, Url};
 use reqwest_middleware::{Error, Next};
-use tokio::time::Instant;
 
+use super::progress::{Progress, Stage, observe};
 use super::proxy::Proxies;
 use crate::call::{BoxedRequest, Connection, Fault, SendFailure, Transport};
 use crate::catalog::Member;
-use crate::endpoint::EndpointKey;
 use crate::error::Cause;
 use crate::load;
-use crate::net::{Bounds, ConnectError, Dialer, Protocol, Upload, open};
-
-/// The connections that reqwest is likely to have in its pool: for each endpoint, since when they are idle.
-#[derive(Clone)]
-pub(super) struct IdleConnections {
-    since: Arc<Mutex<HashMap<EndpointKey, Vec<Instant>>>>,
-    timeout: Duration,
-}
-
-impl IdleConnections {
-    pub(super) fn new(timeout: Duration) -> Self {
-        Self { since: Arc::default(), timeout }
-    }
-
-    pub(super) fn retain(&self, listed: &HashSet<EndpointKey>) {
-        self.since.lock().retain(|key, _| listed.contains(key));
-    }
-
-    fn take(&self, key: EndpointKey) -> bool {
-        self.since.lock().get_mut(&key).and_then(Vec::pop).is_some_and(|since| since.elapsed() < self.timeout)
-    }
-}
+use crate::net::{Bounds, ConnectError, Protocol, Upload};
 
 /// Sends the attempts of one request.
 pub(super) struct Sender<'a> {
@@ -51,17 +28,16 @@ pub(super) struct Sender<'a> {
     pub(super) next: Next<'a>,
     /// The caller's extensions, which get what later middlewares add.
     pub(super) extensions: Mutex<&'a mut Extensions>,
-    pub(super) idle: &'a IdleConnections,
     /// None unless the request is known to go to its endpoint directly.
     pub(super) proxies: Option<&'a Proxies>,
+    /// Whether reqwest derives `Host` from each URL.
+    pub(super) omits_host: bool,
 }
 
 /// Stands for the connection that reqwest uses for an attempt.
 pub(super) struct Lease {
     url: Url,
-    key: EndpointKey,
-    /// None if the connection ends with the response.
-    idle: Option<IdleConnections>,
+    connect_timeout: Option<Duration>,
 }
 
 type ResponseBody = MapErr<Body, fn(reqwest::Error) -> Cause>;
@@ -80,19 +56,12 @@ impl Transport<Body> for Sender<'_> {
         bounds: Bounds,
         _fresh: bool,
     ) -> Result<Lease, ConnectError> {
-        let (key, endpoint) = (member.stats().key(), member.endpoint());
-        let url = Url::parse(&format!("http://{}", endpoint.authority())).map_err(|error| ConnectError::Tcp {
-            authority: endpoint.authority().to_owned(),
+        let authority = member.endpoint().authority();
+        let url = Url::parse(&format!("http://{authority}")).map_err(|error| ConnectError::Tcp {
+            authority: authority.to_owned(),
             source: io::Error::new(io::ErrorKind::InvalidInput, error),
         })?;
-        // Other failures are left to reqwest, which reports them at once and may have another resolver.
-        if let Some(timeout) = bounds.connect_timeout.filter(|_| !self.idle.take(key) && self.proxies.is_some())
-            && let Err(silent @ ConnectError::Timeout { .. }) =
-                open(&Dialer::Tcp, endpoint.authority(), endpoint.socket(), timeout).await
-        {
-            return Err(silent);
-        }
-        Ok(Lease { url, key, idle: None })
+        Ok(Lease { url, connect_timeout: bounds.connect_timeout.filter(|_| self.proxies.is_some()) })
     }
 
     async fn send(
@@ -105,18 +74,22 @@ impl Transport<Body> for Sender<'_> {
         lease.url.set_path(head.uri.path());
         lease.url.set_query(head.uri.query());
         let mut request = self.template.try_clone().expect("a request without a body can be cloned");
-        (*request.url_mut(), *request.headers_mut()) = (lease.url.clone(), head.headers);
+        *request.url_mut() = lease.url.clone();
+        *request.headers_mut() = head.headers;
+        if self.omits_host {
+            request.headers_mut().remove(HOST);
+        }
         *request.body_mut() =
             (!body.is_end_stream()).then(|| body.bytes().map_or_else(|| Body::wrap(body), Body::from));
-        let response = self.execute(request).await.map_err(|error| failure(error, upload))?;
-        let closes =
-            response.headers().get(CONNECTION).is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"close"));
-        lease.idle = (!closes && response.version() >= Version::HTTP_11).then(|| self.idle.clone());
+        let response = self.exchange(lease, request, upload).await?;
         let url = response.url().clone();
         let mut response = http::Response::<Body>::from(response);
         // After a redirect, a refusal or a load report concerns another request.
         if url != lease.url {
             load::end_hop(&mut response);
+            if !self.omits_host && url.origin() != lease.url.origin() {
+                warn_of_host(&url);
+            }
         }
         // reqwest keeps the URL in an extension that only this builder can write.
         if let Ok(marked) = http::Response::builder().url(url).body(()) {
@@ -127,8 +100,45 @@ impl Transport<Body> for Sender<'_> {
 }
 
 impl Sender<'_> {
+    /// Sends a request with an observed body. Neither reqwest nor a middleware can copy such a body, so a plain copy takes
+    /// its place where they need to.
+    async fn exchange(
+        &self,
+        lease: &Lease,
+        mut request: Request,
+        upload: Option<&Upload<Body>>,
+    ) -> Result<Response, SendFailure<Body>> {
+        let copy = request.try_clone();
+        let (body, mut progress) = observe(request.body_mut().take().unwrap_or_default());
+        *request.body_mut() = Some(Body::wrap(body));
+        let result = tokio::select! {
+            result = self.execute(request) => Ok(result),
+            Some(after) = stalled(&mut progress, lease.connect_timeout) => Err(after),
+        };
+        match result {
+            Ok(Ok(response)) => match copy.and_then(|copy| redirected(copy, &response)) {
+                Some(next) => self.execute(next).await.map_err(|error| failure(error, Stage::Sending, upload)),
+                None => Ok(response),
+            },
+            Ok(Err(error @ Error::Middleware(_))) => match copy.filter(|_| progress.stage() == Stage::Middleware) {
+                Some(copy) => self.execute(copy).await.map_err(|error| failure(error, Stage::Middleware, upload)),
+                None => Err(failure(error, progress.stage(), upload)),
+            },
+            Ok(Err(error)) => Err(failure(error, progress.until(Stage::Sending).await, upload)),
+            Err(after) => {
+                // The connection may have opened just as the request was cancelled.
+                let is_sent = progress.until(Stage::Sending).await == Stage::Sending;
+                let fault = if is_sent { Fault::Timeout } else { Fault::Unreachable };
+                let cause = ConnectError::Timeout { authority: lease.url.authority().to_owned(), after }.into();
+                Err(SendFailure { fault, cause, request: None })
+            }
+        }
+    }
+
     async fn execute(&self, request: Request) -> Result<Response, Error> {
-        if let Some(direct) = self.proxies.map(|proxies| proxies.bypass(request.url())).transpose()?.flatten() {
+        if let Some(proxies) = self.proxies
+            && let Some(direct) = proxies.bypass(request.url()).map_err(Error::middleware)?
+        {
             return Ok(direct.execute(request).await?);
         }
         // A copy, because the attempts of a hedged call run at the same time.
@@ -139,14 +149,47 @@ impl Sender<'_> {
     }
 }
 
-fn failure(error: Error, upload: Option<&Upload<Body>>) -> SendFailure<Body> {
+/// Returns the timeout if reqwest waits longer than that for a connection.
+async fn stalled(progress: &mut Progress, timeout: Option<Duration>) -> Option<Duration> {
+    let timeout = timeout?;
+    progress.until(Stage::Connecting).await;
+    tokio::time::timeout(timeout, progress.until(Stage::Sending)).await.is_err().then_some(timeout)
+}
+
+/// Follows a redirect that needs the body again, within the endpoint. Another host would get the client's default headers.
+fn redirected(mut request: Request, response: &Response) -> Option<Request> {
+    let keeps_body = match response.status().as_u16() {
+        301 | 302 => request.method() != Method::POST,
+        status => matches!(status, 307 | 308),
+    };
+    if !keeps_body || request.body().is_none() || response.url() != request.url() {
+        return None;
+    }
+    let location = request.url().join(response.headers().get(LOCATION)?.to_str().ok()?).ok()?;
+    let names_service =
+        location.scheme() == "http" && request.headers().get(HOST).is_some_and(|host| host == location.authority());
+    request.url_mut().set_path(location.path());
+    request.url_mut().set_query(location.query());
+    (names_service || location.origin() == request.url().origin()).then_some(request)
+}
+
+fn warn_of_host(url: &Url) {
+    static WARNED: Once = Once::new();
+    let host = url.host_str();
+    WARNED.call_once(|| {
+        tracing::warn!(host, "a redirect to another host kept the service's Host header; use Balance::address_as_host");
+    });
+}
+
+fn failure(error: Error, stage: Stage, upload: Option<&Upload<Body>>) -> SendFailure<Body> {
+    let is_of_redirect = error.is_redirect() || stage == Stage::Sending && error.is_connect();
     let error = match error {
-        Error::Reqwest(error) if !(error.is_builder() || error.is_redirect()) => error,
+        Error::Reqwest(error) if !(error.is_builder() || is_of_redirect) => error,
         other => return SendFailure { fault: Fault::Caller, cause: other.into(), request: None },
     };
     let fault = match () {
         () if upload.is_some_and(Upload::has_failed) => Fault::Caller,
-        () if error.is_connect() => Fault::Unreachable,
+        () if stage == Stage::Connecting => Fault::Unreachable,
         () if error.is_timeout() => Fault::Timeout,
         () => Fault::Connection,
     };
@@ -162,11 +205,7 @@ impl Connection for Lease {
         false
     }
 
-    fn give_back(self) {
-        if let Some(idle) = self.idle {
-            idle.since.lock().entry(self.key).or_default().push(Instant::now());
-        }
-    }
+    fn give_back(self) {}
 
     fn body_error(error: io::Error) -> Cause {
         error.into()

@@ -114,9 +114,13 @@ impl Caller {
 
     /// Returns the headers of a successful response.
     pub(super) async fn call(&self, method: &str, path: &str) -> Outcome {
+        self.call_with(method, path, String::new()).await
+    }
+
+    pub(super) async fn call_with(&self, method: &str, path: &str, body: String) -> Outcome {
         let request = Request::builder().method(method).uri(format!("http://{}{path}", self.service));
         let request = request.header("host", &self.service).header("key", path).extension(HashKey::of(path));
-        tokio::time::timeout(LIMIT, (self.send)(request.body(String::new())?)).await.expect("the call ends")
+        tokio::time::timeout(LIMIT, (self.send)(request.body(body)?)).await.expect("the call ends")
     }
 
     /// Returns the instances that respond to six calls, of which none may fail.

@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
+use callboard_tests::datacenter::WanServer;
 use callboard_tests::port::free_port;
 use serde_json::json;
 use tower::BoxError;
 
 use super::front::{Caller, Front, Options};
-use super::{Cell, http_node, instance, row, until};
+use super::{Cell, http_node, instance, row, row_at, until};
 
 /// Runs a row, and then the sidecar's cell again with gRPC.
 fn row_with_grpc(feature: &str, case: impl AsyncFn(Cell<'_>, Options<'static>) -> Result<(), BoxError> + Sync) {
@@ -44,6 +45,34 @@ fn no_unsent_call_is_lost_beside_a_failover_target() {
             assert_eq!(caller.reached("POST", "/").await, "standby");
             tokio::time::sleep(Duration::from_secs(1)).await;
         }
+        Ok(())
+    });
+}
+
+#[test]
+fn another_datacenter_is_a_name_and_a_failover_target_that_connections_leave_again() {
+    let folder = tempfile::tempdir().unwrap();
+    let [near, far] =
+        ["dc1", "dc2"].map(|name| WanServer::alone(name, folder.path(), &json!({"primary_datacenter": "dc1"})));
+    far.link(&near);
+    let far = &far.member.http;
+    row_at(&near.member.http, "failover", async |cell| {
+        Cell { node: far, ..cell }.start("", &["far"]).await;
+        let name = format!("far.{}.service.dc2.consul", cell.front.service());
+        assert_eq!(
+            cell.caller(Options { name: Some(&name), ..Options::default() }).await?.reached("POST", "/").await,
+            "far"
+        );
+
+        cell.register("", "near", free_port());
+        cell.write("", "resolver", json!({"Failover": {"*": {"Datacenters": ["dc2"]}}}));
+        let caller = cell.caller(Options::default()).await?;
+        until_all_reach(&caller, "far").await;
+        let pooled = cell.caller(Options { pooled: true, ..Options::default() }).await?;
+        until_all_reach(&pooled, "far").await;
+        cell.start("", &["near"]).await;
+        until_all_reach(&caller, "near").await;
+        until_all_reach(&pooled, "near").await;
         Ok(())
     });
 }

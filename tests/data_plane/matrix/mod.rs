@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test may end here")]
 
+mod at_most_once;
 mod front;
 mod incidents;
 mod instance;
@@ -78,14 +79,21 @@ fn http_node() -> Node {
 
 /// Runs a case for every front. Its error must be a refusal that the guide lists, and that names the feature.
 fn row(feature: &str, case: impl AsyncFn(Cell<'_>) -> Result<(), BoxError> + Sync) {
+    row_at(&http_node().http, feature, case);
+}
+
+fn row_at(
+    node: &callboard_tests::http::Http,
+    feature: &str,
+    case: impl AsyncFn(Cell<'_>) -> Result<(), BoxError> + Sync,
+) {
     let line =
         GUIDE.lines().find_map(|line| line.strip_prefix(&format!("| {feature} |"))).expect("the guide has the row");
     let documented: Vec<&str> = line.split_terminator('|').map(str::trim).collect();
     assert_eq!(documented.len(), Front::ALL.len());
-    let node = http_node();
     std::thread::scope(|scope| {
         for (front, documented) in Front::ALL.into_iter().zip(documented) {
-            let (case, cell) = (&case, Cell { front, node: &node.http });
+            let (case, cell) = (&case, Cell { front, node });
             let run = move || {
                 let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
                 match runtime.block_on(case(cell)) {

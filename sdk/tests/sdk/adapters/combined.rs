@@ -216,7 +216,10 @@ async fn reqwest_applies_no_proxy_to_the_name_of_the_service() {
         assert!(callboard_tests::process::succeed(&mut child).contains("1 passed"));
         return;
     }
-    let client = middleware(Balance::new(&catalog(&[echo().await.0])));
+    let balance = Balance::new(&catalog(&[echo().await.0]));
+    let refusal = middleware(balance.clone()).get("http://users.service.consul/").send().await.unwrap_err();
+    assert!(refusal.to_string().contains("no_proxy: names the service but not its address 127.0.0.1"), "{refusal}");
+    let client = middleware(balance.direct_client(reqwest::Client::builder().no_proxy().build().unwrap()));
     assert_eq!(client.get("http://users.service.consul/").send().await.unwrap().status(), 200);
     client.get("http://users/").send().await.expect_err("this name goes to the proxy, which is down");
 }

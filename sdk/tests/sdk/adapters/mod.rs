@@ -3,7 +3,7 @@
 
 #[cfg(feature = "axum")]
 mod axum_server;
-mod backend;
+pub(crate) mod backend;
 mod combined;
 mod connect;
 mod first_call;
@@ -13,6 +13,7 @@ mod hyper_client;
 mod metrics_facade;
 #[cfg(feature = "reqwest")]
 mod reqwest_client;
+mod reqwest_settings;
 #[cfg(feature = "tonic")]
 mod serve;
 #[cfg(feature = "tonic")]

@@ -122,9 +122,13 @@ async fn server_errors_and_timeouts_are_failures_of_the_endpoint() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let late = catalog(&[listener.local_addr().unwrap()]);
     let call = client(Balance::new(&late)).get("http://users/").timeout(Duration::from_millis(50)).send();
-    assert_eq!(call_error(call.await.unwrap_err()).reason, Reason::Timeout);
+    let error = call.await.unwrap_err();
+    assert!(error.is_timeout(), "{error:?}");
     let balancer = late.balancer("users", Policy::default());
     assert_eq!((failures(&balancer), in_flight(&balancer)), (1, 0));
+    let impatient = reqwest::Client::builder().timeout(Duration::from_millis(50)).build().unwrap();
+    let impatient = ClientBuilder::new(impatient).with(Balance::new(&late)).build();
+    assert!(impatient.post("http://users/").send().await.unwrap_err().is_timeout());
     drop(listener);
 }
 
