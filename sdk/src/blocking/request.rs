@@ -159,6 +159,12 @@ impl Response {
         self.inner.headers()
     }
 
+    /// As [`crate::request::Response::content_length`].
+    #[must_use]
+    pub fn content_length(&self) -> Option<u64> {
+        self.inner.content_length()
+    }
+
     /// Returns the endpoint that responded.
     #[must_use]
     pub fn endpoint(&self) -> &Endpoint {

@@ -1,11 +1,13 @@
 //! The error type of the SDK. Each variant says what was attempted and what is true afterwards.
 
+use std::error::Error as _;
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use http::StatusCode;
 
-use super::call::CallError;
+use super::call::{CallError, Reason};
 use super::cause::Cause;
 
 /// Why an operation of the SDK failed.
@@ -192,6 +194,20 @@ impl Error {
             | Error::Decode { .. }
             | Error::CallerRefused { .. }
             | Error::LockConflict { .. } => false,
+        }
+    }
+
+    /// Returns whether a timeout or a deadline has passed: while waiting for a response, its body, a lock or endpoints. A
+    /// connect timeout is [`Reason::Connect`] instead.
+    #[must_use]
+    pub fn is_timeout(&self) -> bool {
+        match self {
+            Error::Timeout { .. } | Error::NotRegistered { .. } | Error::NotReady { .. } | Error::NotLocked { .. } => {
+                true
+            }
+            Error::Call(call) => matches!(call.reason, Reason::Timeout | Reason::Deadline),
+            _ => std::iter::successors(self.source(), |&cause| cause.source())
+                .any(|cause| cause.downcast_ref::<io::Error>().is_some_and(|io| io.kind() == io::ErrorKind::TimedOut)),
         }
     }
 

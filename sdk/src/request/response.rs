@@ -1,7 +1,9 @@
 //! The response to a request from the builder.
 
 use bytes::Bytes;
+use futures_core::Stream;
 use http::{HeaderMap, Method, StatusCode, Uri};
+use http_body::Body as _;
 use http_body_util::BodyExt;
 use serde::de::DeserializeOwned;
 
@@ -39,6 +41,12 @@ impl Response {
     #[must_use]
     pub fn headers(&self) -> &HeaderMap {
         self.inner.headers()
+    }
+
+    /// Returns the number of bytes of the body that are left to read, if the endpoint has announced its length.
+    #[must_use]
+    pub fn content_length(&self) -> Option<u64> {
+        self.inner.body().size_hint().exact()
     }
 
     /// Returns the endpoint that responded.
@@ -97,6 +105,13 @@ impl Response {
             }
         }
         Ok(None)
+    }
+
+    /// Returns the parts of the body as a stream, with the errors of [`Self::bytes`].
+    pub fn bytes_stream(self) -> impl Stream<Item = Result<Bytes, Error>> + Send + Unpin {
+        let doing = self.doing();
+        let broken = move |error: hyper::Error| Error::Answer { doing: doing.clone(), source: error.into() };
+        self.inner.into_body().map_err(broken).into_data_stream()
     }
 
     /// Names the request without its query, which may contain secrets.

@@ -73,6 +73,7 @@ async fn the_timeout_starts_when_the_request_is_sent() {
     let request = users.get("/").timeout(Duration::from_secs(5));
     tokio::time::sleep(Duration::from_secs(60)).await;
     let error = request.send().await.unwrap_err();
+    assert!(error.is_timeout());
     assert!(matches!(&error, Error::Call(call) if call.reason == Reason::Deadline), "{error}");
     assert_eq!(world.sent()[0].header("callboard-timeout-ms"), Some("5000"));
 }
@@ -108,4 +109,22 @@ async fn responses_are_decoded_and_connections_are_shared() {
     assert_eq!(error.status(), Some(StatusCode::METHOD_NOT_ALLOWED));
     client.shutdown().await;
     assert!(matches!(client.service("users"), Err(Error::Closed)));
+}
+
+#[tokio::test]
+async fn a_body_has_a_length_and_is_a_stream_that_can_time_out() {
+    use futures_util::StreamExt as _;
+
+    use crate::adapters::backend::{Frames, catalog, server};
+
+    let half = |_| http::Response::builder().header("content-length", 8).body(Frames::endless(b"half")).unwrap();
+    let balancer = catalog(&[server(half).await.0]).balancer("users", Policy::default());
+    let users = ServiceClient::from(callboard::call::HttpService::new(balancer));
+    let response = users.get("/").timeout(Duration::from_secs(600)).send().await.unwrap();
+    assert_eq!(response.content_length(), Some(8));
+    let mut parts = response.bytes_stream();
+    assert_eq!(parts.next().await.unwrap().unwrap(), "half");
+    tokio::time::pause();
+    assert!(parts.next().await.unwrap().unwrap_err().is_timeout());
+    assert!(!users.get("no slash").send().await.unwrap_err().is_timeout());
 }
