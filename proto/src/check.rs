@@ -17,6 +17,8 @@ pub const SERF_HEALTH: &str = "serfHealth";
 pub const NODE_MAINTENANCE: &str = "_node_maintenance";
 /// The prefix of the check that puts an instance in maintenance; the instance id follows.
 pub const SERVICE_MAINTENANCE: &str = "_service_maintenance:";
+/// How the output of a heartbeat check begins when no heartbeat arrived in time.
+pub const TTL_EXPIRED: &str = "TTL expired";
 /// The prefix of the id of the passing check by which the leader says that several callers fail at an instance.
 pub const CALLERS_VERDICT: &str = "_callers_verdict:";
 

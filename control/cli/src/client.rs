@@ -221,6 +221,7 @@ impl SourceFlags {
 /// The settings for the agents at these addresses, separated by commas.
 fn at(addresses: &str, token: Option<Secret>) -> ClientBuilder {
     let builder = ClientBuilder::default()
+        .watch_thread(false)
         .servers(addresses.split(',').map(str::trim).filter(|text| !text.is_empty()))
         .stale_reads(false)
         .request_timeout(PATIENCE);

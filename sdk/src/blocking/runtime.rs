@@ -31,7 +31,7 @@ pub(super) struct Runtime {
 impl Runtime {
     pub(super) fn start(settings: ClientBuilder) -> Result<Self, Error> {
         let failed = |error| Error::Config { setting: "runtime", reason: format!("could not be started: {error}") };
-        let (client, end) = (settings.build()?, CancellationToken::new());
+        let (client, end) = (settings.watch_thread(false).build()?, CancellationToken::new());
         let runtime = Builder::new_current_thread().enable_all().build().map_err(failed)?;
         let (running, ended) = mpsc::channel();
         let (handle, closing, ending) = (runtime.handle().clone(), client.clone(), end.clone());

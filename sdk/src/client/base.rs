@@ -13,9 +13,9 @@ use crate::config::ClientBuilder;
 use crate::endpoint::Clock;
 use crate::error::Error;
 use crate::load::ProbeBudget;
-use crate::net::Address;
 #[cfg(feature = "dns")]
 use crate::net::Resolver;
+use crate::net::{Address, Tasks};
 use crate::registry::{Api, ApiSettings, RegistryHandle, RegistrySettings, Transport, TransportSettings};
 use crate::retry::RetryBudget;
 #[cfg(feature = "dns")]
@@ -60,7 +60,14 @@ impl Base {
             #[cfg(feature = "dns")]
             name_server: config.name_server,
         };
-        let requests = Transport::new(transport.clone())?.with_token_file(config.token_file.clone());
+        let mut tasks = Tasks::default();
+        if config.watch_thread.unwrap_or(config.dialer.is_network()) {
+            let failed =
+                |error| Error::Config { setting: "watch_thread", reason: format!("could not be started: {error}") };
+            tasks = tasks.on_new_thread("callboard-watch").map_err(failed)?;
+        }
+        let requests =
+            Transport::new(transport.clone())?.with_token_file(config.token_file.clone()).driven_by(tasks.clone());
         let api = Arc::new(Api::new(requests, &api_settings(&config)));
         let settings = RegistrySettings {
             wait: config.wait,
@@ -75,7 +82,7 @@ impl Base {
                 resolver: server.map_or_else(Resolver::system, Resolver::at),
                 domain,
             }),
-            registry: RegistryHandle::new(api, settings),
+            registry: RegistryHandle::new(api, settings, tasks),
             transport,
             identity: Arc::new(CallerIdentity { name: Arc::clone(&traffic.caller), ..CallerIdentity::default() }),
             traffic,

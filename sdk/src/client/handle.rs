@@ -19,8 +19,8 @@ use crate::call::{
 use crate::config::ClientBuilder;
 use crate::error::Error;
 use crate::name::Selector;
-use crate::net::RequestBody;
-use crate::registration::{HeartbeatThread, Registered, RegistrationContext, Service};
+use crate::net::{RequestBody, Tasks};
+use crate::registration::{Registered, RegistrationContext, Service};
 use crate::registry::{Api, HeldPresence, Owner, Presence, RegistryHandle, Transport};
 use crate::request::ServiceClient;
 use crate::retry::RetryBudget;
@@ -32,7 +32,8 @@ const HEARTBEAT_CONNECT_MAX: Duration = Duration::from_secs(1);
 /// The minimum time for which a service stays watched after its last handle is dropped.
 const RECENT: Duration = Duration::from_secs(30);
 
-/// A client of the registry. Clones are the same client. Must be used within a tokio runtime.
+/// A client of the registry. Clones are the same client. Its async methods need a tokio runtime, which may
+/// differ from call to call.
 #[derive(Clone)]
 pub struct Client {
     pub(super) base: Arc<Base>,
@@ -45,7 +46,7 @@ pub struct Client {
 #[derive(Default)]
 struct Started {
     // Set by the first registration or session: the thread that sends heartbeats, over its own connections.
-    heartbeats: OnceLock<Option<(HeartbeatThread, Arc<Api>)>>,
+    heartbeats: OnceLock<Option<(Tasks, Arc<Api>)>>,
     presence: Presence,
     watched: WatchedServices,
     // The guard ends the task.
@@ -62,7 +63,7 @@ struct Started {
 /// A client as its balancers hold it.
 struct Calls {
     client: Client,
-    /// Runs the watch of the rules, because an adapter may be built outside of a runtime.
+    /// Runs the watch of the rules if the client has no thread, because an adapter may be built outside of a runtime.
     runtime: Option<Handle>,
     /// Whether calls use mutual TLS where an instance declares it.
     follows_mesh: bool,
@@ -159,7 +160,7 @@ impl Client {
             api: heartbeats.map_or(self.api(), |(_, api)| api).clone(),
             backoff: config.backoff,
             audit_every: config.audit_every,
-            tasks: self.base.registry.tasks(),
+            tasks: self.base.registry.tasks().on_current_runtime(),
             shutdown: self.base.registry.shutdown(),
             thread: heartbeats.map(|(thread, _)| thread),
             presence: service.ttl.and_then(|_| self.hold_presence()).map(|held| held.id),
@@ -181,16 +182,16 @@ impl Client {
         let heartbeats = self.started.heartbeats.get_or_init(|| self.start_heartbeats()).as_ref();
         let api = heartbeats.map_or(self.api(), |(_, api)| api).clone();
         let (id, task) = self.started.presence.share(api.clone());
-        match (task, heartbeats) {
-            (Some(task), Some((thread, _))) => thread.spawn(self.base.registry.tasks(), task),
-            (Some(task), None) => self.base.registry.tasks().spawn(task),
-            (None, _) => {}
+        let tasks = heartbeats.map_or(self.base.registry.tasks(), |(thread, _)| thread).clone();
+        if let Some(task) = task {
+            tasks.spawn(task);
         }
-        Some(HeldPresence { id, api, runtime: heartbeats.map_or_else(Handle::current, |(thread, _)| thread.runtime()) })
+        Some(HeldPresence { id, api, tasks })
     }
 
-    /// Starts the heartbeat thread; none if heartbeats are sent from the application's runtime.
-    fn start_heartbeats(&self) -> Option<(HeartbeatThread, Arc<Api>)> {
+    /// Starts the heartbeat thread; none if heartbeats are sent from the application's runtime. It is not the thread of
+    /// the watches, so that decoding a large catalog delays no heartbeat.
+    fn start_heartbeats(&self) -> Option<(Tasks, Arc<Api>)> {
         let config = &self.base.config;
         if !config.beat_thread.unwrap_or(config.dialer.is_network()) {
             return None;
@@ -198,7 +199,7 @@ impl Client {
         let mut settings = self.base.transport.clone();
         settings.connect_timeout = settings.connect_timeout.min(HEARTBEAT_CONNECT_MAX);
         let transport = Transport::new(settings).ok()?.with_token_file(config.token_file.clone());
-        match HeartbeatThread::start() {
+        match self.base.registry.tasks().on_new_thread("callboard-beat") {
             Ok(thread) => Some((thread, Arc::new(Api::new(transport, &api_settings(config))))),
             Err(error) => {
                 warn!(error = %error, "could not start the heartbeat thread; heartbeats use the application's runtime");

@@ -51,6 +51,7 @@ pub struct ClientBuilder {
     pub(crate) tls: TlsOptions,
     pub(crate) multiplex_waits: bool,
     pub(crate) beat_thread: Option<bool>,
+    pub(crate) watch_thread: Option<bool>,
     pub(crate) statics: BTreeMap<String, Vec<Endpoint>>,
     #[cfg(feature = "dns")]
     pub(crate) dns: Option<(String, Option<SocketAddr>)>,
@@ -105,6 +106,7 @@ impl Default for ClientBuilder {
             tls: TlsOptions::default(),
             multiplex_waits: true,
             beat_thread: None,
+            watch_thread: None,
             statics: BTreeMap::new(),
             #[cfg(feature = "dns")]
             dns: None,
@@ -268,6 +270,13 @@ impl ClientBuilder {
     /// Sets how connections to the servers are opened. Tests can run whole programs without sockets.
     pub fn dialer(mut self, dialer: Dialer) -> Self {
         self.dialer = dialer;
+        self
+    }
+
+    /// Sets whether watches run on their own thread. On by default, except with [`Dialer::Memory`]. Without it, a watch
+    /// must be started within a tokio runtime, and stops with that runtime.
+    pub fn watch_thread(mut self, on: bool) -> Self {
+        self.watch_thread = Some(on);
         self
     }
 

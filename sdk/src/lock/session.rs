@@ -146,10 +146,10 @@ impl Session {
         let (ended, done) = (end.clone(), CancellationToken::new());
         let finished = done.clone().drop_guard();
         if let Some(presence) = &task.presence {
-            let following = done.clone().run_until_cancelled_owned(follow_presence(presence.clone(), shared.clone()));
-            registry.tasks().spawn_on(&presence.runtime, async move { following.await.unwrap_or_default() });
+            presence.tasks.spawn_until(&done, follow_presence(presence.clone(), shared.clone()));
         }
-        registry.tasks().spawn(async move {
+        // An application that is stuck must lose its locks.
+        registry.tasks().on_current_runtime().spawn(async move {
             task.run(ended).await;
             drop((permit, finished));
         });

@@ -17,6 +17,7 @@ mod pooled_connection;
 mod replay_body;
 mod request_body;
 mod resolver;
+mod runtime_thread;
 mod shared_connections;
 mod small_write;
 mod tasks;

@@ -1,42 +1,76 @@
 //! Background tasks, counted so that a shutdown can wait for their end.
 
+use std::future::poll_fn;
+use std::io;
 use std::pin::Pin;
+use std::sync::Arc;
 
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
+use super::runtime_thread::RuntimeThread;
+
 /// Starts tasks and counts them; clones count together.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Tasks(watch::Sender<usize>);
+pub(crate) struct Tasks {
+    running: watch::Sender<usize>,
+    /// Without a thread, a task runs on the runtime that starts it.
+    thread: Option<Arc<RuntimeThread>>,
+}
 
 /// All tasks have one type, because tokio's code for tasks is compiled for each type: an eighth of the code of this crate.
 type BoxedTask = Pin<Box<dyn Future<Output = ()> + Send>>;
 
-/// A task that has not ended.
+/// A task that has not ended. It keeps its thread alive.
 #[derive(Debug)]
-pub(crate) struct Running(watch::Sender<usize>);
+struct Running(Tasks);
 
 impl Drop for Running {
     fn drop(&mut self) {
-        self.0.send_modify(|running| *running -= 1);
+        self.0.running.send_modify(|running| *running -= 1);
     }
 }
 
 impl Tasks {
-    /// Counts a task until the returned value is dropped.
-    pub(crate) fn begin(&self) -> Running {
-        self.0.send_modify(|running| *running += 1);
-        Running(self.0.clone())
+    /// Returns a clone whose tasks run on a new thread. The thread ends after its last task and the last clone.
+    ///
+    /// # Errors
+    /// When the system refuses a thread, or the resources for its runtime.
+    pub(crate) fn on_new_thread(&self, name: &str) -> io::Result<Self> {
+        Ok(Self { running: self.running.clone(), thread: Some(Arc::new(RuntimeThread::start(name)?)) })
     }
 
-    /// Runs a task on the current runtime.
+    /// Returns a clone whose tasks run on the runtime that starts them, and stop when that does.
+    pub(crate) fn on_current_runtime(&self) -> Self {
+        Self { running: self.running.clone(), thread: None }
+    }
+
+    /// Waits for a future whose sockets, timers and tasks then belong to the thread.
+    pub(crate) async fn adopt<F: Future>(&self, mut future: Pin<&mut F>) -> F::Output {
+        poll_fn(|cx| {
+            let _entered = self.thread.as_ref().map(|thread| thread.handle.enter());
+            future.as_mut().poll(cx)
+        })
+        .await
+    }
+
+    fn begin(&self) -> Running {
+        self.running.send_modify(|running| *running += 1);
+        Running(self.clone())
+    }
+
+    fn runtime(&self) -> Handle {
+        self.thread.as_ref().map_or_else(Handle::current, |thread| thread.handle.clone())
+    }
+
+    /// Runs a task.
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        self.spawn_on(&Handle::current(), task);
+        self.start(Box::pin(task));
     }
 
-    /// Runs a task on the current runtime until it ends or the token is cancelled.
+    /// Runs a task until it ends or the token is cancelled.
     pub(crate) fn spawn_until(&self, end: &CancellationToken, task: impl Future<Output = ()> + Send + 'static) {
         let end = end.clone();
         self.spawn(async move {
@@ -44,14 +78,9 @@ impl Tasks {
         });
     }
 
-    /// Runs a task on a runtime.
-    pub(crate) fn spawn_on(&self, runtime: &Handle, task: impl Future<Output = ()> + Send + 'static) {
-        self.start(runtime, Box::pin(task));
-    }
-
-    fn start(&self, runtime: &Handle, task: BoxedTask) {
+    fn start(&self, task: BoxedTask) {
         let running = self.begin();
-        runtime.spawn(async move {
+        self.runtime().spawn(async move {
             task.await;
             drop(running);
         });
@@ -60,7 +89,7 @@ impl Tasks {
     /// Runs a function on a thread on which it may block.
     pub(crate) fn spawn_blocking(&self, work: impl FnOnce() + Send + 'static) -> JoinHandle<()> {
         let running = self.begin();
-        tokio::task::spawn_blocking(move || {
+        self.runtime().spawn_blocking(move || {
             work();
             drop(running);
         })
@@ -69,7 +98,7 @@ impl Tasks {
     /// Waits until no task is running.
     pub(crate) async fn wait(&self) {
         // Cannot fail, because `self` keeps the channel open.
-        let _ = self.0.subscribe().wait_for(|running| *running == 0).await;
+        let _ = self.running.subscribe().wait_for(|running| *running == 0).await;
     }
 }
 
@@ -77,4 +106,25 @@ impl Tasks {
 pub(super) fn spawn(task: impl Future<Output = ()> + Send + 'static) {
     let task: BoxedTask = Box::pin(task);
     tokio::spawn(task);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_thread_needs_no_other_runtime_and_finishes_its_tasks() {
+        let tasks = Tasks::default().on_new_thread("own").unwrap();
+        let (sender, receiver) = std::sync::mpsc::channel();
+        let (open, gate) = tokio::sync::oneshot::channel::<()>();
+        tasks.spawn(async move {
+            sender.send(std::thread::current().name().map(str::to_owned)).unwrap();
+            gate.await.unwrap();
+            sender.send(None).unwrap();
+        });
+        assert_eq!(receiver.recv().unwrap().as_deref(), Some("own"));
+        drop(tasks);
+        open.send(()).unwrap();
+        assert_eq!(receiver.recv().unwrap(), None);
+    }
 }

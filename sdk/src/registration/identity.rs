@@ -12,6 +12,7 @@ use callboard_proto::CheckStatus;
 use callboard_proto::api::agent::{AgentService, ServiceRequest};
 use callboard_proto::api::health::ServiceEntry;
 use callboard_proto::api::query::{ReadOptions, escape};
+use callboard_proto::check::TTL_EXPIRED;
 use tracing::warn;
 
 use super::service::{META_MAX, Service};
@@ -20,8 +21,6 @@ use crate::registry::Api;
 
 /// The metadata key with the owner of a registration: its time and a random number, in hexadecimal digits.
 pub(super) const OWNER_META: &str = "callboard-owner";
-/// How the output of a heartbeat check begins when no heartbeat arrived in time.
-const EXPIRED: &str = "TTL expired";
 
 /// The ID and the address of one registration.
 pub(super) struct Identity {
@@ -130,7 +129,7 @@ impl Identity {
             entry.service.id == row.id && entry.service.port == row.port && entry.service.address == row.address
         };
         let mut checks = entries.value.iter().filter(is_it).flat_map(|entry| &entry.checks);
-        checks.any(|check| check.status == CheckStatus::Critical && check.output.starts_with(EXPIRED))
+        checks.any(|check| check.status == CheckStatus::Critical && check.output.starts_with(TTL_EXPIRED))
     }
 
     /// Returns the ID to use instead of one that another process has: with address and port, or else with the owner.

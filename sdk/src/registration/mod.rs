@@ -2,13 +2,12 @@
 //!
 //! A registration is a desired state that a task reconciles for as long as its guard lives: it sends heartbeats and
 //! registers again when the registry has lost or changed the instance. `reconcile_plan` decides what is due and is
-//! pure; `reconcile` is the task, on its own thread (`heartbeat_thread`) that also detects when the application's
+//! pure; `reconcile` is the task, on its own thread that also detects when the application's
 //! runtime is stuck (`runtime_watchdog`). `identity` settles ID and address. [`Registered`] is the guard; [`InFlight`]
 //! counts and measures requests.
 
 mod attributes;
 mod environment;
-mod heartbeat_thread;
 mod identity;
 mod in_flight;
 mod in_process_check;
@@ -22,7 +21,6 @@ mod service;
 mod service_quality;
 mod state;
 
-pub(crate) use heartbeat_thread::HeartbeatThread;
 pub use in_flight::{InFlight, InFlightRequest};
 pub use in_process_check::InProcessCheck;
 pub(crate) use register::{RegistrationContext, register};

@@ -7,7 +7,6 @@ use tokio::runtime::Handle;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::heartbeat_thread::HeartbeatThread;
 use super::identity::Identity;
 use super::observed_state::{FindWatch, ObservedState};
 use super::reconcile::Reconciler;
@@ -26,11 +25,12 @@ pub(crate) struct RegistrationContext<'a> {
     pub(crate) api: Arc<Api>,
     pub(crate) backoff: Backoff,
     pub(crate) audit_every: Duration,
-    pub(crate) tasks: &'a Tasks,
+    /// Runs the application's checks on its own runtime.
+    pub(crate) tasks: Tasks,
     pub(crate) shutdown: &'a CancellationToken,
     /// Sends the heartbeats; the application's own runtime does if there is none. Then `api` must be used only there,
     /// since a connection lives on the runtime that opened it.
-    pub(crate) thread: Option<&'a HeartbeatThread>,
+    pub(crate) thread: Option<&'a Tasks>,
     /// None where connections do not end with the process.
     pub(crate) presence: Option<PresenceId>,
     /// Finds the client's watch of the registered service.
@@ -80,13 +80,10 @@ fn start(context: RegistrationContext<'_>, mut service: Service) -> Registered {
         .run(end.clone());
     match context.thread {
         Some(thread) => {
-            thread.spawn(context.tasks, reconciler);
+            thread.spawn(reconciler);
             if let Some(limit) = stuck_after {
                 let watchdog = watch_runtime(Handle::current(), state.clone(), RuntimeWatchdog::new(limit));
-                let end = end.clone();
-                thread.spawn(context.tasks, async move {
-                    end.run_until_cancelled(watchdog).await;
-                });
+                thread.spawn_until(&end, watchdog);
             }
         }
         None => context.tasks.spawn(reconciler),

@@ -1,7 +1,7 @@
 //! Detects that the application's runtime is stuck, while heartbeats continue.
 //!
 //! A small task is spawned on the runtime periodically. While one has not run for longer than the limit, the
-//! instance is critical and the heartbeat says why. Heartbeats have their own thread (`heartbeat_thread`), so
+//! instance is critical and the heartbeat says why. Heartbeats have their own thread, so
 //! callers are informed immediately instead of after the TTL, and the instance stays registered.
 //! [`RuntimeWatchdog`] is pure.
 

@@ -49,9 +49,9 @@ struct Shared {
 }
 
 impl RegistryHandle {
-    pub(crate) fn new(api: Arc<Api>, settings: RegistrySettings) -> Self {
+    pub(crate) fn new(api: Arc<Api>, settings: RegistrySettings, tasks: Tasks) -> Self {
         let follow_permits = Arc::new(Semaphore::new(settings.follow_max));
-        let (tasks, shutdown) = (Tasks::default(), CancellationToken::new());
+        let shutdown = CancellationToken::new();
         Self { shared: Arc::new(Shared { api, settings, follow_permits, tasks, shutdown }), client: None }
     }
 

@@ -7,13 +7,13 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout};
 use tracing::debug;
 
 use super::api::Api;
 use crate::error::chain;
+use crate::net::Tasks;
 
 /// A control node sends a line every ten seconds.
 const SILENCE_MAX: Duration = Duration::from_secs(25);
@@ -33,7 +33,7 @@ pub(crate) struct Presence(Mutex<Weak<watch::Sender<Option<u64>>>>);
 pub(crate) struct HeldPresence {
     pub(crate) id: PresenceId,
     pub(crate) api: Arc<Api>,
-    pub(crate) runtime: Handle,
+    pub(crate) tasks: Tasks,
 }
 
 impl Presence {

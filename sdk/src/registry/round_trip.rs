@@ -1,6 +1,7 @@
 //! Sends one request to one server, with the client's credentials. `transport` selects the server.
 
 use std::hash::Hash;
+use std::pin::pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -14,20 +15,22 @@ use hyper::body::Incoming;
 use super::api_request::{ApiRequest, ApiResponse, Failure, Idempotency, RequestKind};
 use super::servers::Server;
 use super::streamed_response::StreamedResponse;
-use crate::net::{Address, Bounds, Pool, PooledConnection, Protocol, ReplayBody, RequestBody, TokenFile};
+use crate::net::{Address, Bounds, Peer, Pool, PooledConnection, Protocol, ReplayBody, RequestBody, Tasks, TokenFile};
 
 /// Maximum size of a response in bytes: a hundred thousand instances with their checks.
 const RESPONSE_MAX: usize = 256 << 20;
 
-/// The credentials that identify the client to servers.
+/// Sends requests with the credentials that identify the client to servers.
 #[derive(Debug)]
-pub(super) struct Credentials {
+pub(super) struct Requester {
     pub(super) token: Option<HeaderValue>,
     pub(super) token_file: Option<Arc<TokenFile>>,
     pub(super) authorization: Option<HeaderValue>,
+    /// Drives the connections.
+    pub(super) tasks: Tasks,
 }
 
-impl Credentials {
+impl Requester {
     pub(super) fn token(&self) -> Option<HeaderValue> {
         self.token_file.as_ref().and_then(|file| file.header()).or_else(|| self.token.clone())
     }
@@ -86,10 +89,8 @@ impl Credentials {
         let authority = server.address.authority();
         let sent = self.http_request(&server.address, pool.settings().protocol, request);
         let sent = sent.map_err(|error| request.unusable(error.into()))?;
-        let connection = match fresh {
-            false => pool.lease(key, authority, server.socket, Bounds::NONE).await,
-            true => pool.lease_fresh(key, authority, server.socket, Bounds::NONE).await,
-        };
+        let peer = Peer { authority, socket: server.socket, bounds: Bounds::NONE, mesh: None };
+        let connection = self.tasks.adopt(pin!(pool.lease_to(key, &peer, fresh))).await;
         Ok((connection.map_err(|error| request.unreachable(server, true, error.into()))?, sent))
     }
 

@@ -17,11 +17,11 @@ use super::api_request::{ApiRequest, ApiResponse, Failure, Idempotency, RequestK
 use super::connection_limits::{ConnectionLimits, Turn};
 use super::http2_detection::{ServerProtocol, StreamSlot, detect_protocol};
 use super::line_stream::{Followed, LineStream};
-use super::round_trip::{self, Credentials, is_change_stream};
+use super::round_trip::{self, Requester, is_change_stream};
 use super::servers::{Server, Servers};
 use super::streamed_response::StreamedResponse;
 use crate::error::{Error, chain};
-use crate::net::{self, Address, Dialer, Ping, Pool, PoolSettings, Protocol, Resolver, TokenFile};
+use crate::net::{self, Address, Dialer, Ping, Pool, PoolSettings, Protocol, Resolver, Tasks, TokenFile};
 
 /// The keep-alive pings by which blocking queries notice a server that has stopped responding.
 const PING: Ping = Ping { interval: Duration::from_millis(2500), timeout: Duration::from_secs(2), while_idle: true };
@@ -53,7 +53,7 @@ pub struct TransportSettings {
 #[derive(Debug)]
 pub struct Transport {
     servers: Servers,
-    credentials: Credentials,
+    requester: Requester,
     connect_timeout: Duration,
     dialer: Dialer,
     multiplex: bool,
@@ -86,7 +86,12 @@ impl Transport {
         };
         Ok(Self {
             servers: Servers::new(settings.servers, resolver),
-            credentials: Credentials { token: settings.token, token_file: None, authorization: settings.authorization },
+            requester: Requester {
+                token: settings.token,
+                token_file: None,
+                authorization: settings.authorization,
+                tasks: Tasks::default(),
+            },
             connect_timeout: settings.connect_timeout,
             dialer: settings.dialer,
             multiplex: settings.multiplex,
@@ -97,13 +102,19 @@ impl Transport {
     }
 
     pub(crate) fn with_token_file(mut self, file: Option<Arc<TokenFile>>) -> Self {
-        self.credentials.token_file = file;
+        self.requester.token_file = file;
+        self
+    }
+
+    /// Sets where connections are driven. Watches share them with requests, whose runtime may stop at any time.
+    pub(crate) fn driven_by(mut self, tasks: Tasks) -> Self {
+        self.requester.tasks = tasks;
         self
     }
 
     /// Returns the token of the next request.
     pub(crate) fn token(&self) -> Option<HeaderValue> {
-        self.credentials.token()
+        self.requester.token()
     }
 
     /// Returns whether a request was refused whose token has been replaced since, as may happen while it waits.
@@ -166,7 +177,7 @@ impl Transport {
         let request = ApiRequest { method, target, body, idempotency, timeout, kind: RequestKind::ChangeStream };
         let slot = StreamSlot::take(&server.stream_slots, streams);
         let token = self.token();
-        let opened = self.credentials.begin(&self.shared, (server.id, slot.connection()), &server, request, false);
+        let opened = self.requester.begin(&self.shared, (server.id, slot.connection()), &server, request, false);
         let error = match tokio::time::timeout(timeout, opened).await {
             Ok(Ok((connection, response))) if is_change_stream(response.headers()) => {
                 self.responded(&server, request.finds_no_leader(response.status(), response.headers()));
@@ -354,7 +365,7 @@ impl Transport {
             && let ServerProtocol::Http2 { streams } = self.protocol(server).await
         {
             let slot = StreamSlot::take(&server.stream_slots, streams);
-            return self.credentials.round_trip(&self.shared, (server.id, slot.connection()), server, request).await;
+            return self.requester.round_trip(&self.shared, (server.id, slot.connection()), server, request).await;
         }
         // A blocking query has its turn already, or was sent directly by the application.
         let counts = request.kind != RequestKind::BlockingQuery && !is_blocking_query(request.target);
@@ -362,7 +373,7 @@ impl Transport {
             true => self.limits.request().await,
             false => None,
         };
-        self.credentials.round_trip(&self.pool, server.id, server, request).await
+        self.requester.round_trip(&self.pool, server.id, server, request).await
     }
 
     /// Returns the protocol of a server, which the first blocking query detects.
@@ -411,7 +422,7 @@ impl Transport {
         for server in self.servers.order(false) {
             match pool.lease_fresh(server.id, server.address.authority(), server.socket, net::Bounds::NONE).await {
                 Ok(connection) => {
-                    let sent = self.credentials.upload(connection, &server, request, streamed);
+                    let sent = self.requester.upload(connection, &server, request, streamed);
                     let late =
                         |_| Error::Timeout { doing: request.doing(), server: server.to_string(), after: timeout };
                     return tokio::time::timeout(timeout, sent).await.map_err(late)?.map_err(|failure| failure.error);
@@ -440,7 +451,7 @@ impl Transport {
         self.servers.refresh(false).await;
         let mut last = Error::Closed;
         for server in self.servers.order(false) {
-            match tokio::time::timeout(timeout, self.credentials.open(&self.pool, &server, request)).await {
+            match tokio::time::timeout(timeout, self.requester.open(&self.pool, &server, request)).await {
                 Ok(Ok(response)) => return Ok(response),
                 Ok(Err(Failure { unsent: true, error })) => last = error,
                 Ok(Err(failure)) => return Err(failure.error),

@@ -53,3 +53,27 @@ async fn registrations_locks_and_keys_outlive_their_client() {
     drop(key);
     assert_silent(&registry).await;
 }
+
+#[test]
+fn a_watch_depends_on_no_runtime_of_the_application() {
+    let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let server = tokio::runtime::Runtime::new().unwrap();
+    let registry = server.block_on(async { Registry::start() });
+    let address = server.block_on(registry.listen()).unwrap();
+    let client =
+        callboard::Client::builder().server(format!("http://{address}")).request_timeout(LONG).build().unwrap();
+    // This runtime opens the first connection, and is never driven again.
+    let idle = runtime();
+    idle.block_on(client.kv_put_as("key", &1)).unwrap();
+    let (of_ended, mut key) =
+        runtime().block_on(async { (client.watch("web").unwrap(), client.watch_key::<u32>("key").unwrap()) });
+    client.service("db").unwrap();
+    for mut watch in [of_ended, client.watch("db").unwrap()] {
+        let service = watch.snapshot().service().to_string();
+        registry.add(&service, &service, 80);
+        runtime().block_on(watch.ready(1, Duration::from_secs(60))).unwrap();
+    }
+    runtime().block_on(client.kv_put_as("key", &2)).unwrap();
+    runtime().block_on(key.wait_for(|key| key.value.as_deref() == Some(&2))).unwrap();
+    runtime().block_on(client.shutdown());
+}

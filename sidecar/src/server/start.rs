@@ -463,7 +463,7 @@ async fn close_unused(directory: Arc<Directory>, worker: Option<Arc<Worker>>, id
 /// Converts the settings to those of the SDK.
 fn client_builder(config: &Config) -> ClientBuilder {
     let (control, ejection) = (&config.control, &config.ejection);
-    let mut builder = ClientBuilder::default().servers(control.servers.iter()).ejection(Ejection {
+    let mut builder = ClientBuilder::default().watch_thread(false).servers(control.servers.iter()).ejection(Ejection {
         failures_max: ejection.failures_max,
         pause_base: ejection.pause,
         pause_max: ejection.pause_max,
