@@ -230,13 +230,41 @@ async fn reachable_instances_are_kept_when_the_registry_lost_its_data() {
         (3, 3),
         "no snapshot missed an instance"
     );
-    // Deregistered while they still run: the registry decides in the end.
     for number in 0..3 {
         let _ = node.http.put(&format!("/v1/agent/service/deregister/web-{number}"), "").ok();
     }
     wait::until_true("the removal to take effect", UPDATE_LIMIT * 4, || watch.snapshot().members().is_empty());
     client.shutdown().await;
     observer.await.expect("the observer ends with the watch");
+}
+
+#[test]
+fn a_deregistration_applies_at_once_while_a_restore_is_doubted() {
+    let backend = Backend::start("a");
+    for (has_streams, instances) in [(true, 1), (true, 3), (false, 1), (false, 3)] {
+        let node = Node::dev();
+        let before = node.http.get("/v1/snapshot").ok().body;
+        let hold = MassRemovalSettings { hold: Duration::from_secs(3600), ..MassRemovalSettings::default() };
+        let builder = Client::builder().server(format!("http://{}", node.http.address)).mass_removal(hold);
+        let client = builder.multiplex_waits(has_streams).build().expect("an address makes a client");
+        let watch = client.watch("web").expect("web can be watched");
+        let register_all = || {
+            for number in 0..instances {
+                let service = json!({"ID": format!("web-{number}"), "Service": "web", "Port": backend.address.port()});
+                node.http.put_json(
+                    "/v1/catalog/register",
+                    &json!({"Node": "host", "Address": "127.0.0.1", "Service": service}),
+                );
+            }
+            wait::until_true("the instances", UPDATE_LIMIT, || watch.snapshot().members().len() == instances);
+        };
+        register_all();
+        node.http.put_json("/v1/catalog/deregister", &json!({"Node": "host"}));
+        wait::until_true("the deregistration", UPDATE_LIMIT, || watch.snapshot().members().is_empty());
+        register_all();
+        let _ = node.http.request("PUT", "/v1/snapshot", &before).expect("the node responds").ok();
+        wait::until_true("the restore to be doubted", UPDATE_LIMIT, || watch.held().is_some());
+    }
 }
 
 /// A registry that lost its data can reach the same index with other rows.

@@ -2,6 +2,7 @@
 //!
 //! `server` assembles [`Parts`]; every connection holds the [`Api`] made of them.
 
+use std::hash::RandomState;
 use std::pin::Pin;
 use std::sync::{Arc, Weak};
 
@@ -120,6 +121,8 @@ pub struct Api {
     pub(crate) acl: Arc<Acl>,
     pub(crate) identity: Arc<Identity>,
     pub(crate) telemetry: Arc<Telemetry>,
+    /// Gives other hashes after a restart, and at other nodes.
+    pub(crate) lineage: RandomState,
     pub(crate) sidecar_ports: (u16, u16),
     /// Held while a sidecar port is chosen.
     pub(crate) sidecar_turn: tokio::sync::Mutex<()>,
@@ -164,6 +167,7 @@ impl Api {
             identity,
             telemetry,
             sidecar_ports,
+            lineage: RandomState::new(),
             sidecar_turn: tokio::sync::Mutex::default(),
             limits,
             monitor,

@@ -18,7 +18,7 @@ use tokio::time::Instant;
 use crate::change_stream;
 use crate::limits::CUT_OFF_WAIT_MAX;
 use crate::question::{Answer, BlockingQuery};
-use crate::read_headers::{stamp, stamp_cache};
+use crate::read_headers::{stamp, stamp_cache, stamp_lineage};
 use crate::reply::{self, Failure, Response};
 use crate::request::Call;
 use crate::response_cache::{AnswerAge, SharedAnswer};
@@ -144,6 +144,7 @@ pub(crate) fn answer(
         Answer::Ready(response) => *response,
     };
     stamp(&mut response, index, view, options);
+    stamp_lineage(&mut response, call, view, &access);
     if options.cached && question.is_cacheable() {
         stamp_cache(&mut response, call);
     }

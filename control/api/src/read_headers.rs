@@ -1,10 +1,12 @@
 //! The headers that describe a response from the registry.
 
+use std::hash::BuildHasher as _;
+
 use callboard_cluster::View;
-use callboard_cluster::acl::Secret;
+use callboard_cluster::acl::{Access, Secret};
 use callboard_proto::Index;
 use callboard_proto::api::meta;
-use callboard_proto::api::query::ReadOptions;
+use callboard_proto::api::query::{ReadOptions, SLOTS_PARAM};
 use http::header::AGE;
 use http::{HeaderMap, HeaderName, HeaderValue};
 
@@ -35,6 +37,14 @@ fn stamp_contact(headers: &mut HeaderMap, view: &View) {
     let last_contact = view.last_contact.as_millis() as u64;
     headers.insert(KNOWN_LEADER, if view.known_leader { TRUE } else { FALSE });
     headers.insert(LAST_CONTACT, if last_contact == 0 { ZERO } else { HeaderValue::from(last_contact) });
+}
+
+/// Lets the SDK tell a deregistration from a loss of data.
+pub(crate) fn stamp_lineage(response: &mut Response, call: &Call<'_>, view: &View, access: &Access) {
+    if call.params.has(SLOTS_PARAM) {
+        let lineage = call.api.lineage.hash_one((view.registry.restore_generation(), access.fingerprint()));
+        response.headers_mut().insert(meta::LINEAGE, lineage.into());
+    }
 }
 
 /// Sets the cache headers: a miss for the first read with a query, then hits. Every read is served from the present

@@ -19,6 +19,8 @@ pub const QUERY_BACKEND: &str = "x-consul-query-backend";
 pub const DEFAULT_ACL_POLICY: &str = "x-consul-default-acl-policy";
 /// The action for calls that no intention matches, which may differ from the default of access control.
 pub const DEFAULT_INTENTION_POLICY: &str = "x-callboard-default-intention-policy";
+/// Equal in two responses if only ordinary writes lie between them: no restore, restart or change of permissions.
+pub const LINEAGE: &str = "x-callboard-lineage";
 /// Whether rows were removed for lack of permission.
 pub const FILTERED_BY_ACLS: &str = "x-consul-results-filtered-by-acls";
 /// The hash of an agent's service, for waiting on a change.

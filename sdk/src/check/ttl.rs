@@ -1,12 +1,14 @@
 //! The output of a TTL check without a heartbeat. The control node and the sidecar keep the deadlines.
 
+use callboard_proto::check::TTL_EXPIRED;
+
 /// Returns the output of an expired check; `last` is its previous output.
 #[must_use]
 pub fn expired(last: &str) -> String {
     if last.is_empty() {
-        "TTL expired".into()
+        TTL_EXPIRED.into()
     } else {
-        format!("TTL expired (last output before timeout follows): {last}")
+        format!("{TTL_EXPIRED} (last output before timeout follows): {last}")
     }
 }
 

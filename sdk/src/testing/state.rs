@@ -8,7 +8,7 @@ use super::rows::{Row, SessionState, is_ttl, maintenance, ttl};
 use callboard_proto::api::agent::ServiceRequest;
 use callboard_proto::api::check::CheckUpdate;
 use callboard_proto::api::event::UserEvent;
-use callboard_proto::check::{Check, SERVICE_MAINTENANCE};
+use callboard_proto::check::{Check, SERVICE_MAINTENANCE, TTL_EXPIRED};
 use callboard_proto::kv::KvEntry;
 use callboard_proto::name::CheckId;
 use callboard_proto::{CheckStatus, Index, Node, NodeName};
@@ -262,7 +262,7 @@ impl State {
             if let Some(row) = self.rows.get_mut(key) {
                 row.beat_by = None;
                 if let Some(check) = row.checks.iter_mut().find(|check| is_ttl(check)) {
-                    (check.status, check.output) = (CheckStatus::Critical, "TTL expired".into());
+                    (check.status, check.output) = (CheckStatus::Critical, TTL_EXPIRED.into());
                 }
             }
             self.touch_row(key);

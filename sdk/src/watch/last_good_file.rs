@@ -16,6 +16,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use tracing::warn;
 use twox_hash::XxHash3_64;
 
+use super::cache_bound::{InUse, prune};
 use crate::net::Tasks;
 
 const MAGIC: &[u8; 8] = b"CBRDLAST";
@@ -212,6 +213,7 @@ impl Store {
             write().map_err(io("writing", &temporary))?;
             std::fs::rename(&temporary, &self.path).map_err(io("replacing", &self.path))
         };
+        let is_new = !self.path.exists();
         if let Err(error) = replace() {
             // The temporary file is useless; the first error is the one to report.
             let _ = std::fs::remove_file(&temporary);
@@ -221,6 +223,9 @@ impl Store {
         #[cfg(unix)]
         if let Some(folder) = self.path.parent() {
             std::fs::File::open(folder).and_then(|folder| folder.sync_all()).map_err(io("syncing", folder))?;
+        }
+        if let Some(folder) = self.path.parent().filter(|_| is_new) {
+            prune(folder).map_err(io("removing unused files from", folder))?;
         }
         Ok(())
     }
@@ -234,6 +239,7 @@ impl Store {
     }
 
     async fn write_behind(self, mut updates: watch::Receiver<Option<LastGood>>, end: CancellationToken) {
+        let _in_use = InUse::new(&self.path);
         // Ends with the watch that sends the responses, after the last one is written.
         while updates.changed().await.is_ok() {
             let Some(response) = updates.borrow_and_update().clone() else { continue };
@@ -290,6 +296,22 @@ mod tests {
         assert!(!strays.map(|file| file.path()).any(|path| path.extension().is_some_and(|end| end == "tmp")));
         let long = Store::new(folder.path(), "", &"ü".repeat(256));
         long.save(&LastGood::now(Index(1), Bytes::new())).unwrap();
+    }
+
+    #[test]
+    fn unused_files_are_bounded_and_the_useful_ones_stay() {
+        let folder = tempfile::tempdir().unwrap();
+        let store = |name: &str| Store::new(folder.path(), "", name);
+        let empty = LastGood::now(Index(1), Bytes::from_static(b"[]"));
+        let _in_use = InUse::new(store("watched").path());
+        store("watched").save(&empty).unwrap();
+        store("listed").save(&LastGood::now(Index(1), vec![b' '; 200].into())).unwrap();
+        let foreign = folder.path().join("notes.txt");
+        std::fs::write(&foreign, "").unwrap();
+        (0..2000).for_each(|name| std::fs::write(store(&name.to_string()).path(), empty.encode()).unwrap());
+        store("next").save(&empty).unwrap();
+        assert!(folder.path().read_dir().unwrap().count() < 1024);
+        assert!(store("watched").path().exists() && store("listed").path().exists() && foreign.exists());
     }
 
     #[test]

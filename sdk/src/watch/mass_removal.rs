@@ -4,7 +4,7 @@
 //! When more than a certain share of the callable endpoints disappears in one update, the leader must confirm it, and a
 //! few of the missing endpoints are dialed. If none accepts a connection, the update is applied. Otherwise the old
 //! snapshot is kept until the registry lists the endpoints again, none of them accepts connections, or the maximum time
-//! is over, so that a deliberate removal takes effect in bounded time.
+//! is over. Removals that `lineage` knows to be deregistrations are not checked.
 //!
 //! If the registry's index went backwards, the registry has lost data, and any missing endpoint counts; so a registry
 //! that fills up again removes no endpoint in between. Endpoints that were critical before, as after a drain, are never
@@ -118,11 +118,6 @@ impl MassRemovalGuard {
         let missing: Vec<Arc<Member>> = old.members().iter().filter(is_missing).map(Arc::clone).collect();
         let lost = missing.len().saturating_sub(come);
         if lost == callable || lost as f64 > bound { missing } else { Vec::new() }
-    }
-
-    /// Returns whether an update that removes or moves this many endpoints has to be compared with the snapshot.
-    pub(super) fn may_miss(&self, old: &Snapshot, lost: usize, index: u64) -> bool {
-        lost > 0 && self.bound(old, index).is_some_and(|bound| lost as f64 >= bound)
     }
 
     /// Returns how many callable endpoints an update may remove; none if it may remove all.

@@ -7,6 +7,7 @@
 //! [`WatchedValue`] keeps it live.
 
 mod blocking_query;
+mod cache_bound;
 mod change_stream;
 mod decoded_value;
 mod events;
@@ -14,6 +15,7 @@ mod fallback;
 pub(crate) mod fixed_catalog;
 mod handle;
 pub(crate) mod last_good_file;
+mod lineage;
 mod mass_removal;
 pub(crate) mod mesh_endpoints;
 pub(crate) mod named_port;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use callboard_proto::CheckStatus;
 use callboard_proto::api::health::ServiceEntry;
-use callboard_proto::check::{AggregatedStatus, CALLERS_VERDICT, SERF_HEALTH};
+use callboard_proto::check::{AggregatedStatus, CALLERS_VERDICT, SERF_HEALTH, TTL_EXPIRED};
 use callboard_proto::instance::STARTED_META;
 
 use crate::endpoint::{Endpoint, Health, Proxied};
@@ -26,7 +26,7 @@ pub fn endpoints(body: &[u8]) -> Result<Vec<Endpoint>, serde_json::Error> {
 pub(super) fn is_unheard(entry: &ServiceEntry) -> bool {
     let mut critical = entry.checks.iter().filter(|check| check.status == CheckStatus::Critical).peekable();
     critical.peek().is_some()
-        && critical.all(|check| check.id.as_str() == SERF_HEALTH || check.output.starts_with("TTL expired"))
+        && critical.all(|check| check.id.as_str() == SERF_HEALTH || check.output.starts_with(TTL_EXPIRED))
 }
 
 /// Converts one row.

@@ -21,6 +21,7 @@ use super::blocking_query::{BlockingQuery, Reply, Step};
 use super::change_stream::{ChangeStream, Identity};
 use super::fallback::FallbackSource;
 use super::last_good_file::{LastGood, Store, Writer};
+use super::lineage::Lineage;
 use super::mass_removal::{MassRemovalGuard, MassRemovalSettings, Verdict};
 use super::prepared_query;
 use super::query_loop::{no_leader, query_settings, read_options};
@@ -53,6 +54,8 @@ pub(crate) struct ServiceLoop {
     is_connect: bool,
     /// Whether a query has failed since the last published response.
     has_failed: bool,
+    /// That of the last complete response that was published.
+    lineage: Lineage,
     /// Told of endpoints that declare mutual TLS.
     mesh_seen: Arc<Notify>,
 }
@@ -60,6 +63,7 @@ pub(crate) struct ServiceLoop {
 /// A usable response.
 struct Rows {
     meta: ReadMeta,
+    lineage: Lineage,
     endpoints: Vec<Endpoint>,
     /// For a change, the instances that left; `endpoints` are only those that are new or differ then.
     gone: Option<Vec<Identity>>,
@@ -87,6 +91,7 @@ impl ServiceLoop {
             changes: None,
             is_connect: false,
             has_failed: false,
+            lineage: Lineage::Broken,
             mesh_seen,
         }
     }
@@ -196,12 +201,19 @@ impl ServiceLoop {
         let malformed = |error: serde_json::Error| Error::Answer { doing: self.doing(), source: error.into() };
         let body = prepared_query::rows_of(&response.body).map_err(malformed)?;
         let meta = ReadMeta { index: Index(1), known_leader: true, last_contact: Duration::ZERO, consistency: None };
-        Ok(Rows { meta, endpoints: endpoints(&body).map_err(malformed)?, gone: None, body: Some(body) })
+        Ok(Rows {
+            meta,
+            lineage: Lineage::Unstated,
+            endpoints: endpoints(&body).map_err(malformed)?,
+            gone: None,
+            body: Some(body),
+        })
     }
 
     async fn accept(&mut self, rows: Rows) {
         self.removal_guard.settle();
         self.has_failed = false;
+        self.lineage = rows.lineage;
         if rows.endpoints.iter().any(|endpoint| endpoint.mesh_service.is_some()) {
             self.mesh_seen.notify_one();
         }
@@ -228,6 +240,10 @@ impl ServiceLoop {
     /// has missed all heartbeats, and this client may be back before the first of them.
     fn missing(&self, old: &Snapshot, rows: &Rows) -> Vec<Arc<Member>> {
         let mut missing = self.removal_guard.missing(old, &rows.endpoints, rows.meta.index.0);
+        let is_continuous = !self.has_failed && self.removal_guard.since().is_none() && rows.meta.index.0 > old.index();
+        if is_continuous && self.lineage.explains(rows.lineage, missing.len()) {
+            return Vec::new();
+        }
         if self.has_failed
             && rows.endpoints.iter().all(|row| row.weight_effective() == 0)
             && let Some(Ok(entries)) = rows.body.as_deref().map(serde_json::from_slice::<Vec<ServiceEntry>>)
@@ -295,32 +311,24 @@ impl ServiceLoop {
         if let Some(mut changes) = self.changes.take()
             && let Some(change) = changes.next(&doing).await?
         {
-            let old = self.shared.newest();
-            let has_moved = |row: &&Endpoint| {
-                old.find(row.id(), row.node()).is_some_and(|old| old.endpoint().authority() != row.authority())
-            };
-            let lost = change.gone.len() + change.put.iter().filter(has_moved).count();
-            if !change.is_whole && self.removal_guard.may_miss(&old, lost, change.meta.index.0) {
-                // A suspicious change is decided on a complete response, which the leader must confirm.
-                let options = ReadOptions { index: None, wait: None, ..self.options(query) };
-                return self.rows(self.registry.api().read_raw(&self.path(), &options).await?);
-            }
             if change.meta.known_leader || !self.registry.api().transport.leave(&changes.lines) {
                 self.changes = Some(changes);
             }
             let gone = (!change.is_whole).then_some(change.gone);
-            return Ok(Rows { meta: change.meta, endpoints: change.put, gone, body: change.body });
+            let lineage = if change.is_whole { Lineage::Broken } else { self.lineage };
+            return Ok(Rows { meta: change.meta, lineage, endpoints: change.put, gone, body: change.body });
         }
         // Open a stream: at the start, and after the server has ended one or lost its leader.
         match self.registry.api().follow(&self.path(), &self.options(query)).await? {
             Followed::Whole(response) => self.rows(response),
             Followed::Lines(lines) => {
                 let meta = read_meta(&doing, |name| lines.header(name))?;
+                let lineage = Lineage::read(|name| lines.header(name));
                 let mut changes = ChangeStream::new(lines, meta, self.writer.is_some());
                 let ended = || Error::Answer { doing: doing.clone(), source: "the stream ended without a line".into() };
                 let first = changes.next(&doing).await?.ok_or_else(ended)?;
                 self.changes = Some(changes);
-                Ok(Rows { meta: first.meta, endpoints: first.put, gone: None, body: first.body })
+                Ok(Rows { meta: first.meta, lineage, endpoints: first.put, gone: None, body: first.body })
             }
         }
     }
@@ -345,10 +353,8 @@ impl ServiceLoop {
 
     fn path(&self) -> String {
         let service = escape(spill::split(self.service.as_str()).0);
-        match self.is_connect {
-            true => format!("/v1/health/connect/{service}"),
-            false => format!("/v1/health/service/{service}?{SLOTS_PARAM}"),
-        }
+        let listing = if self.is_connect { "connect" } else { "service" };
+        format!("/v1/health/{listing}/{service}?{SLOTS_PARAM}")
     }
 
     fn doing(&self) -> String {
@@ -360,7 +366,8 @@ impl ServiceLoop {
         let response = response.success(&doing)?;
         let meta = response_meta(&doing, &response)?;
         let endpoints = endpoints(&response.body).map_err(|error| Error::Answer { doing, source: error.into() })?;
-        Ok(Rows { meta, endpoints, gone: None, body: Some(response.body) })
+        let lineage = Lineage::read(|name| response.headers.get(name)?.to_str().ok());
+        Ok(Rows { meta, lineage, endpoints, gone: None, body: Some(response.body) })
     }
 
     /// Sends a query, and publishes endpoints of the fallback source when the response is late or an error.

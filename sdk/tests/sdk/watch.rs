@@ -271,6 +271,19 @@ async fn a_mass_removal_is_withheld_while_the_endpoints_accept_connections() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_only_instance_leaves_at_once_also_where_no_lineage_is_stated() {
+    let registry = Registry::start();
+    registry.add("web", "a", 1);
+    let (memory, _listener) = callboard::http::memory();
+    let client = registry.builder().mass_removal_dialer(callboard::http::Dialer::Memory(memory)).build().unwrap();
+    let mut watch = client.watch("web").unwrap();
+    watch.ready(1, LONG).await.unwrap();
+    registry.remove("a");
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    assert!(watch.snapshot().members().is_empty());
+}
+
+#[tokio::test(start_paused = true)]
 async fn heartbeats_that_an_outage_of_the_registry_lost_remove_no_endpoint() {
     for (is_away, output, callable) in [(true, "TTL expired", 1), (true, "disk full", 0), (false, "TTL expired", 0)] {
         let registry = Registry::start();

@@ -23,7 +23,7 @@ use self::feed::{Feed, Position};
 use crate::api::Api;
 use crate::limits::CUT_OFF_WAIT_MAX;
 use crate::question::StreamedQuery;
-use crate::read_headers::stamp;
+use crate::read_headers::{stamp, stamp_lineage};
 use crate::reply::{Failure, Response};
 use crate::request::Call;
 use crate::response_body::{LineStream, ResponseBody};
@@ -56,10 +56,12 @@ pub(crate) async fn open(call: &Call<'_>, options: &ReadOptions, question: Strea
     }
     let subscription = api.cluster.hub().subscribe(&topics);
     let view = api.cluster.query_within(options.consistency, options.max_stale).await?;
-    question.permit(&call.access_in(&view.registry)?)?;
+    let access = call.access_in(&view.registry)?;
+    question.permit(&access)?;
     let now = Instant::now();
     let mut response = Response::new(ResponseBody::default());
     stamp(&mut response, question.index(&view.registry), &view, options);
+    stamp_lineage(&mut response, call, &view, &access);
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(MEDIA_TYPE));
     // Boxed, because it moves with every line.
     let lines = Box::new(Lines {

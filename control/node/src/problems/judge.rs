@@ -3,7 +3,7 @@
 use callboard_proto::CheckStatus;
 use callboard_proto::api::health::{HealthCheck, ServiceEntry};
 use callboard_proto::api::operator::ServerHealth;
-use callboard_proto::check::{AggregatedStatus, NODE_MAINTENANCE, SERF_HEALTH, SERVICE_MAINTENANCE};
+use callboard_proto::check::{AggregatedStatus, NODE_MAINTENANCE, SERF_HEALTH, SERVICE_MAINTENANCE, TTL_EXPIRED};
 
 use super::facts::{ALIVE, FAILED, Facts, Member};
 use super::problem::{Kind, Severity};
@@ -243,7 +243,7 @@ fn checks(report: &mut Report, facts: &Facts) {
 /// The remedy for a check whose heartbeats are missing, which says nothing about the application.
 #[must_use]
 pub fn missing_heartbeats(check: &HealthCheck) -> Option<&'static str> {
-    check.output.starts_with("TTL expired").then_some(
+    check.output.starts_with(TTL_EXPIRED).then_some(
         "no heartbeat arrives: the sidecar or process that sends it has ended, cannot reach its agent, or has a token that was \
          deleted; its log says which",
     )

@@ -1,0 +1,49 @@
+//! Bounds a cache directory, in which every name that was ever watched would leave a file.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use parking_lot::Mutex;
+
+/// The maximum number of cache files in a directory that this process does not use.
+const UNUSED_MAX: usize = 1024;
+/// A file up to this size holds no instance.
+const EMPTY_BYTES: u64 = 64;
+
+/// The number of users of each file. Several clients may share a directory.
+static IN_USE: Mutex<BTreeMap<PathBuf, usize>> = Mutex::new(BTreeMap::new());
+
+/// Protects a file from [`prune`] until it is dropped.
+pub(super) struct InUse(PathBuf);
+
+impl InUse {
+    pub(super) fn new(path: &Path) -> Self {
+        *IN_USE.lock().entry(path.to_owned()).or_default() += 1;
+        Self(path.to_owned())
+    }
+}
+
+impl Drop for InUse {
+    fn drop(&mut self) {
+        let mut in_use = IN_USE.lock();
+        if let Some((path, users @ 2..)) = in_use.remove_entry(&self.0) {
+            in_use.insert(path, users - 1);
+        }
+    }
+}
+
+/// Removes a quarter of the unused files if there are too many: those without instances first, then the oldest.
+pub(super) fn prune(directory: &Path) -> io::Result<()> {
+    let mut unused: Vec<PathBuf> = directory.read_dir()?.map(|file| Ok(file?.path())).collect::<io::Result<_>>()?;
+    unused.retain(|path| path.extension().is_some_and(|end| end == "last") && !IN_USE.lock().contains_key(path));
+    if unused.len() <= UNUSED_MAX {
+        return Ok(());
+    }
+    unused.sort_by_cached_key(|path| path.metadata().ok().map(|file| (file.len() > EMPTY_BYTES, file.modified().ok())));
+    unused.truncate(unused.len() - UNUSED_MAX * 3 / 4);
+    unused.iter().try_for_each(|path| match std::fs::remove_file(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        result => result,
+    })
+}
