@@ -88,6 +88,9 @@ pub struct EndpointCalls {
     /// The moving average of the time to a response, in microseconds; missing if no attempt succeeded.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub latency_us: Option<u32>,
+    /// The geometric mean of the times to a good response in this period, in microseconds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub typical_us: Option<u32>,
     /// Why the process has ejected it, if it has.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ejected: Option<EjectionCause>,

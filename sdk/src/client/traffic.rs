@@ -51,7 +51,7 @@ struct Source {
 struct Seen {
     /// The service state that the endpoint keys belong to. Keys restart when the service is watched again.
     state: Weak<EjectionState>,
-    endpoints: HashMap<EndpointKey, [u64; 5]>,
+    endpoints: HashMap<EndpointKey, [u64; 6]>,
 }
 
 impl Traffic {
@@ -159,7 +159,7 @@ impl Seen {
             let (stats, mut row) = (member.stats(), EndpointCalls::default());
             row.ejected = stats.ejection_cause();
             if stats.calls() > 0 {
-                let [mut calls, mut errors, mut unanswered, mut refused, mut bad] =
+                let [mut calls, mut errors, mut unanswered, mut refused, mut bad, mut timed] =
                     before.get(&stats.key()).copied().unwrap_or_default();
                 let totals = stats.refused_and_bad();
                 // A refusal is a failure of the service, and no call to the instance.
@@ -171,7 +171,8 @@ impl Seen {
                 row.unanswered = increase(&mut unanswered, stats.unanswered());
                 row.bad = Some(increase(&mut bad, totals.1)).filter(|bad| *bad != row.errors + row.unanswered);
                 row.latency_us = stats.response_times().mean().filter(|_| row.calls > row.errors + row.unanswered);
-                self.endpoints.insert(stats.key(), [calls, errors, unanswered, refused, bad]);
+                row.typical_us = stats.response_times().typical_since(&mut timed);
+                self.endpoints.insert(stats.key(), [calls, errors, unanswered, refused, bad, timed]);
             }
             service.calls += row.calls;
             service.errors += row.errors;

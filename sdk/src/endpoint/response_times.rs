@@ -9,6 +9,11 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
 /// The inverse of the weight of a new sample in the mean.
 const SAMPLES: u64 = 8;
 
+/// The low bits of the totals hold the sum of the logarithms, the others the number of responses.
+const SUM_BITS: u32 = 38;
+/// The unit of a logarithm: this many steps double a time.
+const STEPS: f32 = 32.0;
+
 /// The recent response times of one endpoint. 0 means unknown.
 #[derive(Debug, Default)]
 pub(crate) struct ResponseTimes {
@@ -22,6 +27,8 @@ pub(crate) struct ResponseTimes {
     called_at: AtomicU64,
     /// The start of the first call since the last response.
     silent_since: AtomicU64,
+    /// Of all good responses; it wraps.
+    totals: AtomicU64,
 }
 
 impl ResponseTimes {
@@ -39,6 +46,16 @@ impl ResponseTimes {
     pub(crate) fn answered(&self, took: u32) {
         self.end_silence();
         self.add(took.max(1));
+        let logarithm = ((took.max(1) as f32).log2() * STEPS + 0.5) as u64;
+        self.totals.fetch_add(1 << SUM_BITS | logarithm, Relaxed);
+    }
+
+    /// Returns the geometric mean of the good responses since `seen`, which starts at 0 and is advanced.
+    pub(crate) fn typical_since(&self, seen: &mut u64) -> Option<u32> {
+        let totals = self.totals.load(Relaxed);
+        let added = totals.wrapping_sub(std::mem::replace(seen, totals));
+        let (responses, sum) = (added >> SUM_BITS, added % (1 << SUM_BITS));
+        (responses > 0).then(|| (sum as f32 / responses as f32 / STEPS).exp2() as u32)
     }
 
     /// Records that a response began.
@@ -152,6 +169,15 @@ mod tests {
         let times = ResponseTimes::default();
         samples.iter().for_each(|took| times.answered(*took));
         times
+    }
+
+    #[test]
+    fn the_typical_time_covers_only_the_responses_since_it_was_read() {
+        let (times, mut seen) = (ResponseTimes::default(), 0);
+        [1024, 16_384].into_iter().for_each(|took| times.answered(took));
+        assert_eq!((times.typical_since(&mut seen), times.typical_since(&mut seen)), (Some(4096), None));
+        times.answered(512);
+        assert_eq!(times.typical_since(&mut seen), Some(512));
     }
 
     #[test]
