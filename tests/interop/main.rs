@@ -14,6 +14,7 @@ mod hashing;
 mod intro;
 mod javascript;
 mod large_clients;
+mod libraries;
 mod methods;
 mod monitoring;
 mod names;

@@ -61,7 +61,18 @@ pub(crate) const STEPS: &[Step] = &[
     Step::new("clients", "Java, Patroni, Ansible, Schemathesis and other peripheral clients; random xDS rules", || {
         prepare((INSTALL.run)())?;
         prepare(install::all(CLIENT_PACKAGES, CLIENT_TOOLS))?;
-        tests("binary(=interop) and test(::long_) and not test(quiet_stream::)")
+        tests("binary(=interop) and test(::long_) and not test(/^(quiet_stream|libraries)::/)")
+    }),
+    Step::new("libraries", "the examples with sqlx, redis-rs and actix-web follow a moving primary", || {
+        install::all(&[("pg_lsclusters", "postgresql"), ("redis-server", "redis-server")], &[])?;
+        run(&mut cargo(&[
+            "build",
+            "--manifest-path",
+            "examples/libraries/Cargo.toml",
+            "--target-dir",
+            "target/libraries",
+        ]))?;
+        tests("binary(=interop) and test(/^libraries::/)")
     }),
     Step::new("silence", "a gRPC stream stays open through 22 minutes of silence", || {
         install::all(&[], &[tools::PYTHON_CLIENTS])?;
