@@ -30,7 +30,7 @@ const CALL_LIMIT: Duration = Duration::from_secs(10);
 
 /// The time limit of one try.
 const TRY_LIMIT: Duration = Duration::from_millis(500);
-/// The tries of a call: enough forevery broken instance, and for a machine that stalls.
+/// The tries of a call: enough for every broken instance, and for a machine that stalls.
 const TRIES: usize = 8;
 /// The status after which a call is repeated.
 const REPEATED: u16 = 500;

@@ -88,7 +88,7 @@ fn parse(text: &str) -> Option<i64> {
         let scale = i128::from(UNITS.iter().find(|(name, _)| *name == unit)?.1);
         let whole: i128 = if whole.is_empty() { 0 } else { whole.parse().ok()? };
         total += whole * scale;
-        // Digits after the 18th of a fraction are below a nanosecond forevery unit.
+        // Digits after the 18th of a fraction are below a nanosecond for every unit.
         let fraction = &fraction[..fraction.len().min(18)];
         if !fraction.is_empty() {
             let value: i128 = fraction.parse().ok()?;

@@ -1,6 +1,6 @@
 //! Errors of commands and their exit codes.
 //!
-//! Called as `consul`, the binary exits with 1 forevery error, like Consul's. Under its own name, the exit code tells
+//! Called as `consul`, the binary exits with 1 for every error, like Consul's. Under its own name, the exit code tells
 //! the kind of error. Messages that scripts may match have Consul's wording.
 
 use callboard::http::ApiResponse as Answer;

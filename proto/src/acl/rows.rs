@@ -182,7 +182,7 @@ pub struct BindingRuleRow {
     pub description: Text,
     /// The auth method that it applies to.
     pub auth_method: Text,
-    /// A filter on the claims of the login; empty forevery login.
+    /// A filter on the claims of the login; empty for every login.
     pub selector: Text,
     /// `service`, `node`, `role`, `policy` or `templated-policy`.
     pub bind_type: Text,

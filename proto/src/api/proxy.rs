@@ -2,7 +2,7 @@
 //!
 //! Any spelling of the fields is accepted; the settings are validated and stored as the canonical JSON of responses.
 //! Fields that only a proxy interprets (`Config`, gateways, access logs) are stored as written. Used by `agent`
-//! forevery registration with a proxy.
+//! for every registration with a proxy.
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};

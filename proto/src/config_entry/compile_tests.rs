@@ -201,7 +201,7 @@ fn entry() -> impl Strategy<Value = Value> {
 }
 
 proptest! {
-    /// Valid entries produce a chain forevery service, in which every path ends at a target, every node is reachable,
+    /// Valid entries produce a chain for every service, in which every path ends at a target, every node is reachable,
     /// and weights add up.
     #[test]
     fn valid_entries_compile(entries in proptest::collection::vec(entry(), 0..8)) {

@@ -1,7 +1,7 @@
 //! Slow start: how likely a new endpoint is accepted, by the time since it started.
 //!
 //! The curve is Envoy's (`slow_start_config`): `max(min, (t / window) ^ (1 / aggression))`, applied not to a weight but
-//! as the chance that a pick accepts the endpoint, so that it holds forevery policy. For a call with a key the chance
+//! as the chance that a pick accepts the endpoint, so that it holds for every policy. For a call with a key the chance
 //! is drawn from the hash of key and endpoint: all clients agree, and keys only ever move to the new endpoint. Where
 //! all endpoints are new, chances are relative to that of the oldest.
 //!

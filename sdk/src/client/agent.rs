@@ -21,7 +21,7 @@ impl Client {
     /// Returns the agent's configuration and member entry.
     ///
     /// # Errors
-    /// As forevery request: server unreachable, request refused, or a response that cannot be decoded.
+    /// As for every request: server unreachable, request refused, or a response that cannot be decoded.
     pub async fn agent_self(&self) -> Result<Value, Error> {
         self.api().get("/v1/agent/self").await
     }
@@ -29,7 +29,7 @@ impl Client {
     /// Returns the members that the agent knows.
     ///
     /// # Errors
-    /// As forevery request.
+    /// As for every request.
     pub async fn agent_members(&self) -> Result<Vec<Value>, Error> {
         self.api().get("/v1/agent/members").await
     }
@@ -37,7 +37,7 @@ impl Client {
     /// Returns the services registered on the node, by ID.
     ///
     /// # Errors
-    /// As forevery request.
+    /// As for every request.
     pub async fn agent_services(&self) -> Result<BTreeMap<String, AgentService>, Error> {
         let api = self.api();
         api.get(&api.agent_target("/v1/agent/services")).await
@@ -46,7 +46,7 @@ impl Client {
     /// Returns the checks registered on the node, by ID.
     ///
     /// # Errors
-    /// As forevery request.
+    /// As for every request.
     pub async fn agent_checks(&self) -> Result<BTreeMap<String, HealthCheck>, Error> {
         let api = self.api();
         api.get(&api.agent_target("/v1/agent/checks")).await
@@ -83,7 +83,7 @@ impl Client {
     /// Enables or disables maintenance mode for the node.
     ///
     /// # Errors
-    /// As forevery request.
+    /// As for every request.
     pub async fn agent_maintenance(&self, on: bool, reason: &str) -> Result<(), Error> {
         let api = self.api();
         let path = format!("/v1/agent/maintenance?enable={on}&reason={}", escape(reason));
@@ -127,7 +127,7 @@ impl Client {
     /// Returns the address of the leader; empty when there is none.
     ///
     /// # Errors
-    /// As forevery request.
+    /// As for every request.
     pub async fn status_leader(&self) -> Result<String, Error> {
         self.api().get("/v1/status/leader").await
     }
@@ -135,7 +135,7 @@ impl Client {
     /// Returns the addresses of the cluster's servers.
     ///
     /// # Errors
-    /// As forevery request.
+    /// As for every request.
     pub async fn status_peers(&self) -> Result<Vec<String>, Error> {
         self.api().get("/v1/status/peers").await
     }

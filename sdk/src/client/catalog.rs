@@ -17,7 +17,7 @@ impl Client {
     /// Returns the instances of a service with their checks; only the passing ones if requested.
     ///
     /// # Errors
-    /// As forevery request: server unreachable, request refused, or a response that cannot be decoded.
+    /// As for every request: server unreachable, request refused, or a response that cannot be decoded.
     pub async fn health_service(
         &self,
         service: &str,
@@ -31,7 +31,7 @@ impl Client {
     /// Returns the checks of a node.
     ///
     /// # Errors
-    /// As forevery request.
+    /// As for every request.
     pub async fn health_node(&self, node: &str, options: &ReadOptions) -> Result<Read<Vec<HealthCheck>>, Error> {
         self.api().read(&format!("/v1/health/node/{}", escape(node)), options).await
     }
@@ -39,7 +39,7 @@ impl Client {
     /// Returns the checks of a service.
     ///
     /// # Errors
-    /// As forevery request.
+    /// As for every request.
     pub async fn health_checks(&self, service: &str, options: &ReadOptions) -> Result<Read<Vec<HealthCheck>>, Error> {
         self.api().read(&format!("/v1/health/checks/{}", escape(service)), options).await
     }
@@ -47,7 +47,7 @@ impl Client {
     /// Returns the checks in a state: `passing`, `warning`, `critical` or `any`.
     ///
     /// # Errors
-    /// As forevery request.
+    /// As for every request.
     pub async fn health_state(&self, state: &str, options: &ReadOptions) -> Result<Read<Vec<HealthCheck>>, Error> {
         self.api().read(&format!("/v1/health/state/{}", escape(state)), options).await
     }
@@ -55,7 +55,7 @@ impl Client {
     /// Returns the names of all services with their tags.
     ///
     /// # Errors
-    /// As forevery request.
+    /// As for every request.
     pub async fn catalog_services(&self, options: &ReadOptions) -> Result<Read<BTreeMap<String, Vec<String>>>, Error> {
         self.api().read("/v1/catalog/services", options).await
     }
@@ -63,7 +63,7 @@ impl Client {
     /// Returns the instances of a service, regardless of their health.
     ///
     /// # Errors
-    /// As forevery request.
+    /// As for every request.
     pub async fn catalog_service(
         &self,
         service: &str,
@@ -75,7 +75,7 @@ impl Client {
     /// Returns all nodes.
     ///
     /// # Errors
-    /// As forevery request.
+    /// As for every request.
     pub async fn catalog_nodes(&self, options: &ReadOptions) -> Result<Read<Vec<NodeShown>>, Error> {
         self.api().read("/v1/catalog/nodes", options).await
     }
@@ -83,7 +83,7 @@ impl Client {
     /// Returns a node with its services; none when it is unknown.
     ///
     /// # Errors
-    /// As forevery request.
+    /// As for every request.
     pub async fn catalog_node(&self, node: &str, options: &ReadOptions) -> Result<Read<Option<CatalogNode>>, Error> {
         self.api().read(&format!("/v1/catalog/node/{}", escape(node)), options).await
     }
@@ -91,7 +91,7 @@ impl Client {
     /// Returns the names of the known datacenters.
     ///
     /// # Errors
-    /// As forevery request.
+    /// As for every request.
     pub async fn catalog_datacenters(&self) -> Result<Vec<String>, Error> {
         self.api().get("/v1/catalog/datacenters").await
     }

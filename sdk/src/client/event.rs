@@ -27,7 +27,7 @@ impl Client {
     /// Fires an event. Name and payload together may have about 500 bytes.
     ///
     /// # Errors
-    /// As forevery request. After [`Error::Unreachable`] or [`Error::Timeout`] the event may have been fired.
+    /// As for every request. After [`Error::Unreachable`] or [`Error::Timeout`] the event may have been fired.
     pub async fn event_fire(
         &self,
         name: &str,
@@ -50,7 +50,7 @@ impl Client {
     /// Two indexes can only be compared for equality.
     ///
     /// # Errors
-    /// As forevery request.
+    /// As for every request.
     pub async fn event_list(&self, name: &str, options: &ReadOptions) -> Result<Read<Vec<UserEvent>>, Error> {
         self.api().read(&events_path(name), options).await
     }
@@ -59,7 +59,7 @@ impl Client {
     /// now.
     ///
     /// # Errors
-    /// As forevery request.
+    /// As for every request.
     pub async fn watch_events(&self, name: &str) -> Result<EventWatch, Error> {
         let registry = self.registry();
         let query = BlockingQuery::by_equality(query_settings(&registry));

@@ -17,7 +17,7 @@ impl Client {
     /// Reads a key; none when it does not exist.
     ///
     /// # Errors
-    /// As forevery request: server unreachable, request refused, or a response that cannot be decoded.
+    /// As for every request: server unreachable, request refused, or a response that cannot be decoded.
     pub async fn kv_get(&self, key: &str, options: &ReadOptions) -> Result<Read<Option<KvShown>>, Error> {
         self.api().kv_get(key, options).await
     }
@@ -25,7 +25,7 @@ impl Client {
     /// Reads all keys with a prefix, in order.
     ///
     /// # Errors
-    /// As forevery request.
+    /// As for every request.
     pub async fn kv_list(&self, prefix: &str, options: &ReadOptions) -> Result<Read<Vec<KvShown>>, Error> {
         self.api().kv_list(prefix, options).await
     }
@@ -34,7 +34,7 @@ impl Client {
     /// prefix.
     ///
     /// # Errors
-    /// As forevery request.
+    /// As for every request.
     pub async fn kv_keys(
         &self,
         prefix: &str,
@@ -52,7 +52,7 @@ impl Client {
     /// Writes a key; false when a condition of `how` did not hold.
     ///
     /// # Errors
-    /// As forevery request. After [`Error::Unreachable`] or [`Error::Timeout`] the key may have been written.
+    /// As for every request. After [`Error::Unreachable`] or [`Error::Timeout`] the key may have been written.
     pub async fn kv_put(&self, key: &str, value: impl Into<Bytes>, how: &KvPut) -> Result<bool, Error> {
         self.api().kv_put(key, value.into(), how).await
     }
@@ -60,7 +60,7 @@ impl Client {
     /// Deletes keys; false when the condition did not hold.
     ///
     /// # Errors
-    /// As forevery request. After [`Error::Unreachable`] or [`Error::Timeout`] the keys may have been deleted.
+    /// As for every request. After [`Error::Unreachable`] or [`Error::Timeout`] the keys may have been deleted.
     pub async fn kv_delete(&self, key: &str, what: KvRemove) -> Result<bool, Error> {
         self.api().kv_delete(key, what).await
     }

@@ -11,7 +11,7 @@ impl Client {
     /// Creates a session and returns its ID. It is not renewed.
     ///
     /// # Errors
-    /// As forevery request; [`Error::Status`] with 500 names what is wrong with the request. After
+    /// As for every request; [`Error::Status`] with 500 names what is wrong with the request. After
     /// [`Error::Unreachable`] or [`Error::Timeout`] a session may exist, which ends by its TTL.
     pub async fn session_create(&self, request: &SessionRequest) -> Result<String, Error> {
         self.api().session_create(request).await
@@ -21,7 +21,7 @@ impl Client {
     /// session.
     ///
     /// # Errors
-    /// As forevery request.
+    /// As for every request.
     pub async fn session_destroy(&self, id: &str) -> Result<(), Error> {
         self.api().session_destroy(id).await
     }
@@ -29,7 +29,7 @@ impl Client {
     /// Renews a session; none when it has ended.
     ///
     /// # Errors
-    /// As forevery request.
+    /// As for every request.
     pub async fn session_renew(&self, id: &str) -> Result<Option<Session>, Error> {
         self.api().session_renew(id, None, self.api().request_timeout).await
     }
@@ -37,7 +37,7 @@ impl Client {
     /// Returns a session; none when it does not exist.
     ///
     /// # Errors
-    /// As forevery request.
+    /// As for every request.
     pub async fn session_info(&self, id: &str, options: &ReadOptions) -> Result<Read<Option<Session>>, Error> {
         let read: Read<Vec<Session>> = self.api().read(&format!("/v1/session/info/{}", escape(id)), options).await?;
         Ok(Read { value: read.value.into_iter().next(), meta: read.meta })
@@ -46,7 +46,7 @@ impl Client {
     /// Returns all sessions.
     ///
     /// # Errors
-    /// As forevery request.
+    /// As for every request.
     pub async fn session_list(&self, options: &ReadOptions) -> Result<Read<Vec<Session>>, Error> {
         self.api().read("/v1/session/list", options).await
     }

@@ -37,7 +37,7 @@ impl Client {
     /// Reads a key as JSON; none when it does not exist.
     ///
     /// # Errors
-    /// As forevery request, and [`Error::Decode`] when the value does not fit the type.
+    /// As for every request, and [`Error::Decode`] when the value does not fit the type.
     pub async fn kv_get_as<T: DeserializeOwned + 'static>(&self, key: &str) -> Result<Option<Versioned<T>>, Error> {
         let Some(row) = self.kv_get(key, &ReadOptions::default()).await?.value else { return Ok(None) };
         let decode: Decoder<T> = Box::new(json);
@@ -47,7 +47,7 @@ impl Client {
     /// Writes a key as JSON, regardless of its current value.
     ///
     /// # Errors
-    /// As forevery request, and [`Error::Decode`] when the value cannot be encoded as JSON.
+    /// As for every request, and [`Error::Decode`] when the value cannot be encoded as JSON.
     pub async fn kv_put_as<T: Serialize>(&self, key: &str, value: &T) -> Result<(), Error> {
         self.kv_put(key, encoded(key, value)?, &KvPut::default()).await.map(drop)
     }
@@ -163,7 +163,7 @@ impl Client {
     /// Returns the config entries of a kind.
     ///
     /// # Errors
-    /// As forevery request; [`Error::Status`] with 400 or 500 for an unknown kind.
+    /// As for every request; [`Error::Status`] with 400 or 500 for an unknown kind.
     pub async fn config_list<T: DeserializeOwned>(
         &self,
         kind: &str,

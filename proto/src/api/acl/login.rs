@@ -62,7 +62,7 @@ pub struct BindingRule {
     pub description: String,
     /// The auth method that it applies to.
     pub auth_method: String,
-    /// A filter over claims; empty forevery login.
+    /// A filter over claims; empty for every login.
     pub selector: String,
     /// `service`, `node`, `role`, `policy` or `templated-policy`.
     pub bind_type: String,

@@ -16,7 +16,7 @@ use super::super::picker::{PickContext, Picker};
 use super::super::request::PickRequest;
 use crate::endpoint::Endpoint;
 
-/// Draws a number forevery endpoint.
+/// Draws a number for every endpoint.
 #[derive(Debug)]
 pub(super) struct Rendezvous {
     /// In the order of identities.
