@@ -167,7 +167,7 @@ async fn a_start_from_the_cache_needs_a_valid_certificate_in_a_private_file() {
     }
     // The paused clock skips the wait for the registry, but not the reading of files.
     tokio::time::pause();
-    let client = away.build().unwrap();
+    let client = away.watch_thread(false).build().unwrap();
     for (service, reason) in [("old", "certificate expired"), ("web", "must be private"), ("new", "does not exist")] {
         let error = format!("{:?}", client.mesh(service).await.unwrap_err());
         assert!(error.contains(reason), "{error}");

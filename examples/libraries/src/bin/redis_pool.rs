@@ -1,14 +1,19 @@
 //! A pool of redis-rs connections that follows the instance of `redis` with the tag `primary`.
 
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use callboard::Client;
 use callboard::balance::{PickRequest, Policy};
 use callboard::call::Connector;
 use deadpool::managed::{Manager, Metrics, Pool, RecycleError, RecycleResult};
+use redis::RedisConnectionInfo;
 use redis::aio::MultiplexedConnection;
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
+
+/// The database, the user and the password.
+static SETTINGS: LazyLock<RedisConnectionInfo> = LazyLock::new(RedisConnectionInfo::default);
 
 struct Primary(Connector);
 
@@ -18,7 +23,7 @@ impl Manager for Primary {
 
     async fn create(&self) -> Result<MultiplexedConnection, Error> {
         let stream = self.0.connect(&PickRequest::any()).await?;
-        let (connection, driver) = MultiplexedConnection::new(&Default::default(), stream).await?;
+        let (connection, driver) = MultiplexedConnection::new(&SETTINGS, stream).await?;
         tokio::spawn(driver);
         Ok(connection)
     }
