@@ -38,6 +38,13 @@ fn an_operator_at_a_client_agent_undoes_mistakes() {
         ("kv purge -yes app/typo", NOT_FOUND, "no version"),
         ("kv purge -yes app/limit", 0, "Purged"),
         (&format!("kv rollback -version {bad} app/limit"), NOT_FOUND, "no version"),
+        ("kv put fresh 1", 0, "Success"),
+        ("kv rollback fresh", 0, "Undid the creation"),
+        ("kv get fresh", NOT_FOUND, "fresh"),
+        ("kv put fresh 2", 0, "Success"),
+        ("kv put fresh 3", 0, "Success"),
+        ("kv purge -yes fresh", 0, "Purged"),
+        ("kv rollback fresh", NOT_FOUND, "no earlier version"),
         ("kv rollback app/old", 0, "Rolled"),
     ] {
         check(&agent, line, code, part);
@@ -63,6 +70,8 @@ fn an_entry_is_rolled_back_from_a_secondary_with_the_checks_of_a_write() {
     for (line, code, part) in [
         ("diff -kind service-defaults -name Web", 8, r#"+ "Protocol": "http""#),
         ("rollback -kind service-defaults -name Web", 1, "tcp"),
+        ("rollback -kind service-splitter -name web", 0, "Undid the creation"),
+        ("rollback -kind service-splitter -name web", 0, "Rolled"),
         ("delete -kind service-splitter -name Web", 0, "deleted"),
         ("history -deleted", 0, "service-splitter/web"),
         ("rollback -kind service-splitter -name web", 0, "Rolled"),

@@ -93,6 +93,10 @@ impl History {
         let doing = format!("Error rolling back {}", self.name);
         let response = self.api.put(&doing, self.target(version).flag("recurse", is_tree), "").await;
         let RolledBack { keys, version, missing } = decode(&doing, &response.map_err(|error| self.with_hint(error))?)?;
+        if version == 0 {
+            return print_line(format!("Undid the creation of {}; another rollback restores it", self.name))
+                .map(|()| 0);
+        }
         if !is_tree {
             return print_line(format!("Rolled {} back to version {version}", self.name)).map(|()| 0);
         }
@@ -163,6 +167,8 @@ fn line(row: &VersionShown, shows_key: bool) -> Vec<String> {
         VersionAction::Delete => "deleted".to_owned(),
         VersionAction::Set => format!("set, {} B{}", row.size, if row.current { " (current)" } else { "" }),
     };
-    let token = if row.accessor.is_empty() { "-".to_owned() } else { format!("{} {}", row.accessor, row.description) };
+    let token = format!("{} {}", if row.accessor.is_empty() { "-" } else { &row.accessor }, row.description)
+        .trim_end()
+        .to_owned();
     vec![row.version.to_string(), row.time.as_deref().unwrap_or("not recorded").to_owned(), change, token]
 }

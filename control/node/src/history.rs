@@ -42,6 +42,9 @@ pub struct VersionShown {
     pub size: usize,
     /// Whether this is the live value.
     pub current: bool,
+    /// Whether this only version created the key or entry, so that a rollback deletes it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub creation: bool,
     /// The value in base64; null in lists, and for a deletion.
     pub value: Option<String>,
 }
@@ -61,6 +64,7 @@ impl VersionShown {
             flags: content.map_or(0, |content| content.flags),
             size: content.map_or(0, |content| content.value.len()),
             current: is_newest && content.is_some(),
+            creation: false,
             value: None,
         }
     }
@@ -86,7 +90,7 @@ impl VersionShown {
 pub struct RolledBack {
     /// The keys, or the entry, that were written.
     pub keys: Vec<Text>,
-    /// The version that was restored; for a tree, the deletion that was undone.
+    /// The version that was restored, or 0 if a creation was undone; for a tree, the deletion that was undone.
     pub version: u64,
     /// The number of keys of that deletion that the history does not hold.
     pub missing: usize,

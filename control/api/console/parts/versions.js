@@ -24,10 +24,10 @@ import { Show } from "./page.js";
 
 /** When and by whom. @param {{ version: Version }} props */
 export function Origin({ version }) {
-  const { Time, AccessorID } = version;
+  const { Time, AccessorID, Description } = version;
   return html`<span class="soft">
     ${Time ? time(Time) : "Time and author not recorded"}
-    ${AccessorID && html` by <a href=${link`acls/tokens/${AccessorID}`} title="Accessor ID ${AccessorID}">${authorOf(version)}</a>`}
+    ${AccessorID ? html` by <a href=${link`acls/tokens/${AccessorID}`} title="Accessor ID ${AccessorID}">${authorOf(version)}</a>` : Description && ` by ${Description}`}
   </span>`;
 }
 
@@ -50,6 +50,7 @@ export function Versions({ title, subject }) {
           <${Origin} version=${version} />
           <div class="actions">
             ${version.Action === "set" && !version.Current && html`<${RollBack} subject=${subject} version=${version} current=${versions.find(({ Current }) => Current)} />`}
+            ${version.Creation && html`<${UndoCreation} subject=${subject} />`}
             <${Changes} subject=${subject} before=${versions[at + 1]} after=${version} />
           </div>
         </li>`,
@@ -74,6 +75,13 @@ function Changes(props) {
       <div class="dialog-body"><${Origin} version=${props.after} /><${Comparison} ...${props} /></div>
       <div class="buttons"><button type="button" class="button" onClick=${() => setOpen(false)}>Close</button></div>
     <//>`}`;
+}
+
+/** @param {{ subject: Subject }} props */
+function UndoCreation({ subject: { name, path, index } }) {
+  return html`<${Action} label="Undo" kind="small" title="Undo the creation of ${name}" run=${() => write(`${path}?cas=${index}`)} done="It is deleted.">
+    <p>This deletes ${name}. The history keeps its value.</p>
+  <//>`;
 }
 
 /** Replaces only the value that was current when the dialog opened. @param {{ subject: Subject, version: Version, current?: Version }} props */

@@ -90,7 +90,11 @@ async fn read(call: &Call<'_>) -> Result<Response, Failure> {
     } else {
         let versions = view.registry.versions(&subject);
         let newest = versions.last().map(|last| last.index);
-        let show = |version: &Arc<Version>| VersionShown::of(&subject, version, Some(version.index) == newest);
+        let creation = is_only_created(&view.registry, &subject, &versions);
+        let show = |version: &Arc<Version>| VersionShown {
+            creation,
+            ..VersionShown::of(&subject, version, Some(version.index) == newest)
+        };
         match number(call, "version")? {
             None => json(&versions.iter().rev().map(show).collect::<Vec<_>>(), call.pretty()),
             wanted => {
@@ -115,13 +119,12 @@ async fn roll_back(call: &Call<'_>) -> Result<Response, Failure> {
     let (subject, cas) = (permitted(call, Level::Write)?, number(call, "cas")?);
     let registry = view(call, Consistency::Leader, None).await?.registry;
     let (versions, key) = (registry.versions(&subject), subject.name().clone());
-    let version = find(&subject, &versions, number(call, "version")?)?;
-    let present = match subject.entry() {
-        Some((kind, name)) => registry.config(kind, name).map(|row| row.modified),
-        None => registry.kv_get(&key).map(|row| row.modified),
+    let (version, content) = match number(call, "version")? {
+        None if is_only_created(&registry, &subject, &versions) => (Index::ZERO, None),
+        wanted => find(&subject, &versions, wanted).map(|version| (version.index, version.content.clone()))?,
     };
-    let cas = cas.or(present).unwrap_or(Index::ZERO);
-    let is_written = match (subject.entry(), version.content.clone()) {
+    let cas = cas.or(indexes(&registry, &subject).map(|(_, modified)| modified)).unwrap_or(Index::ZERO);
+    let is_written = match (subject.entry(), content) {
         (Some(_), Some(content)) => config_entry::write(call, &content.value, Some(cas)).await?,
         (Some((kind, name)), None) => config_entry::remove(call, kind, name, Some(cas)).await?,
         (None, content) => {
@@ -137,7 +140,21 @@ async fn roll_back(call: &Call<'_>) -> Result<Response, Failure> {
     if !is_written {
         return Err(Failure::Conflict(format!("{:?} was changed meanwhile; nothing was written", subject.name())));
     }
-    Ok(json(&RolledBack { keys: vec![subject.name().clone()], version: version.index.0, missing: 0 }, call.pretty()))
+    Ok(json(&RolledBack { keys: vec![subject.name().clone()], version: version.0, missing: 0 }, call.pretty()))
+}
+
+/// The indexes of the creation and the last change of a key or entry.
+fn indexes(registry: &Registry, subject: &Subject) -> Option<(Index, Index)> {
+    match subject.entry() {
+        Some((kind, name)) => registry.config(kind, name).map(|row| (row.created, row.modified)),
+        None => registry.kv_get(subject.name()).map(|row| (row.created, row.modified)),
+    }
+}
+
+/// Whether the only version is the recorded write that created the subject, and not what a purge has left.
+fn is_only_created(registry: &Registry, subject: &Subject, versions: &[Arc<Version>]) -> bool {
+    let created = indexes(registry, subject).map(|(created, _)| created);
+    matches!(versions, [only] if only.author.is_some() && Some(only.index) == created)
 }
 
 /// Restores the keys that one write deleted, unless they were written since.
