@@ -11,6 +11,7 @@
 //! | `intentions` | the same verdicts from SDK, sidecar and Envoy; denials of open streams |
 //! | `matrix` | each way to call with each feature |
 //! | `mesh_calls` | how SDK, sidecar, Envoy, Traefik and Consul's proxy find and call each other in the mesh |
+//! | `release` | guarded releases under calls |
 //! | `failover` | both with three servers whose leader is killed |
 //! | `cold_start` | clients that start while the registry is unreachable |
 //! | `presence`, `chaos` | killed processes; faults in sequence under constant load |
@@ -29,6 +30,7 @@ mod matrix;
 mod mesh_calls;
 mod presence;
 mod rate_limits;
+mod release;
 mod replacement;
 mod sidecar;
 mod traces;

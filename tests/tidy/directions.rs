@@ -8,11 +8,12 @@ use callboard_tests::sources::sources;
 use serde_json::Value;
 
 /// The packages of the workspace in layers. A package depends only on those of earlier layers, except for its own tests.
-const LAYERS: [&[&str]; 6] = [
+const LAYERS: [&[&str]; 7] = [
     &["callboard-proto"],
     &["callboard", "callboard-consensus", "callboard-registry"],
     &["callboard-cluster"],
     &["callboard-node"],
+    &["callboard-release"],
     &["callboard-api", "callboard-cli", "callboard-xds"],
     &["callboard-control"],
 ];

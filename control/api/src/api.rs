@@ -28,6 +28,7 @@ use callboard_node::telemetry::Telemetry;
 use callboard_node::traffic::{Timelines, TrafficTable};
 use callboard_proto::text::Text;
 use callboard_registry::Registry;
+use callboard_release::Releases;
 use futures_util::future::BoxFuture;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -136,6 +137,7 @@ pub struct Api {
     pub(crate) last_answers: LastAnswers,
     pub(crate) feeds: ChangeFeeds,
     pub(crate) traffic: Arc<parking_lot::Mutex<TrafficTable>>,
+    pub(crate) releases: Releases,
     pub(crate) timelines: parking_lot::Mutex<Timelines>,
     pub(crate) zipped: GzipCache,
     pub(crate) leave: CancellationToken,
@@ -149,6 +151,7 @@ impl Api {
         let Parts { changes, sidecar_ports, limits, monitor, reload, stop, leave, .. } = parts;
         Arc::new_cyclic(|me| Api {
             me: me.clone(),
+            releases: Releases::new(cluster.clone()),
             cluster,
             links: parts.links,
             copies: parts.copies,

@@ -55,6 +55,7 @@ pub use api::{Api, Parts, ReadLocally, Reload};
 pub use audit_log::AuditLog;
 pub use browser_guard::HostNames;
 pub use dispatch::read_locally;
+pub use handlers::release::advance_releases;
 pub use limits::{HttpLimits, Rate, RateMode};
 pub use route_table::names as routes;
 pub use serve::{HttpListener, serve};

@@ -9,7 +9,7 @@ use std::time::Duration;
 use callboard_cluster::Error;
 use callboard_proto::api::agent::NODE_PARAM;
 use callboard_proto::api::meta::TOKEN;
-use callboard_proto::api::query::Params;
+use callboard_proto::api::query::{Params, escape};
 use futures_util::{StreamExt as _, stream};
 use http::header::{ACCEPT, CONNECTION, CONTENT_LENGTH, DATE, TRANSFER_ENCODING};
 use http::{HeaderMap, HeaderValue, Method, Request};
@@ -113,9 +113,9 @@ pub(crate) async fn relay(call: &mut Call<'_>, method: Method, target: &str) -> 
     Ok(response)
 }
 
-/// Passes a request about the leader's memory to the leader. The route must have no argument.
+/// Passes a request about the leader's memory to the leader.
 pub(crate) async fn ask_leader(call: &mut Call<'_>, method: Method) -> Result<Response, Failure> {
-    let target = format!("{}?{}", call.route, call.query);
+    let target = format!("{}{}?{}", call.route, escape(call.rest), call.query);
     let answer = tokio::time::timeout(LEADER_WAIT, relay(call, method, &target)).await;
     answer.unwrap_or(Err(Failure::Cluster(Error::NoLeader)))
 }

@@ -10,7 +10,7 @@ use serde_json::{Map, Value};
 
 use crate::handlers::{
     acl, agent, catalog, changes, config_entry, connect, coordinate, decisions, event, gateway, health, history, kv,
-    operator, problems, prometheus, query, resolve, session, snapshot, status, traffic, txn, ui, xds,
+    operator, problems, prometheus, query, release, resolve, session, snapshot, status, traffic, txn, ui, xds,
 };
 use crate::route::{self, Operation, Route, ready};
 use crate::route_schema::schema_of;
@@ -59,6 +59,7 @@ static FAMILIES: &[&[Route]] = &[
     operator::usage::ROUTES,
     prometheus::ROUTES,
     query::ROUTES,
+    release::ROUTES,
     resolve::ROUTES,
     session::ROUTES,
     snapshot::ROUTES,

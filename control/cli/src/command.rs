@@ -7,8 +7,8 @@ use crate::help::{man, with_examples, with_groups};
 use crate::inventory::{checks, events, nodes};
 use crate::{
     acl, bridge, catalog, cluster, completion, config_entry, confirm, connect, data_dir, debug, doctor, event, exec,
-    grpc, info, init, intention, keygen, keyring, kv, lock, login, maint, members, migrate, monitor, operator, resolve,
-    rtt, services, session, snapshot, status, tls, top, version, watch,
+    grpc, info, init, intention, keygen, keyring, kv, lock, login, maint, members, migrate, monitor, operator, release,
+    resolve, rtt, services, session, snapshot, status, tls, top, version, watch,
 };
 
 /// Service discovery and client-side load balancing: control node and command line
@@ -98,6 +98,9 @@ enum Command {
     Nodes(nodes::Nodes),
     /// Manage the servers: Raft, autopilot, usage
     Operator(operator::Operator),
+    /// Move calls to a new version step by step, and go back if it is worse
+    #[command(subcommand)]
+    Release(release::Release),
     /// Make an agent reload its configuration
     Reload(cluster::Reload),
     Resolve(Box<resolve::Resolve>),
@@ -175,6 +178,7 @@ pub(crate) fn run(matches: &ArgMatches, definition: clap::Command, exit_codes: E
             Command::Monitor(monitor) => monitor::run(monitor).await,
             Command::Nodes(nodes) => nodes::run(nodes).await,
             Command::Operator(operator) => operator::run(operator).await,
+            Command::Release(release) => release::run(release).await,
             Command::Reload(reload) => cluster::reload(reload).await,
             Command::Resolve(resolve) => resolve::run(*resolve).await,
             Command::Rtt(rtt) => rtt::run(rtt).await,

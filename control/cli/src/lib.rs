@@ -49,6 +49,7 @@ mod monitor;
 mod operator;
 mod output;
 mod progress;
+mod release;
 mod resolve;
 mod rtt;
 mod services;

@@ -270,6 +270,7 @@ impl Server {
         }
         if !cluster.is_agent() {
             tasks.spawn(replication.clone().run(stop.clone()));
+            tasks.spawn(callboard_api::advance_releases(api.clone()));
             tasks.spawn(trim_history(cluster.clone(), history_limits, stop.clone()));
             tasks.spawn(snapshots.run(stop.clone()));
         }

@@ -98,6 +98,9 @@ pub(crate) const TABLE: &[(&str, &str, &str, Needs)] = &[
     ("PUT", "/v1/traffic", TRAFFIC, Write(r#"'service:write' on "web""#)),
     ("GET", "/v1/xds/rejections", "", KnownToken),
     ("GET", "/v1/status/problems", "", KnownToken),
+    ("GET", "/v1/release/web", "", Read(r#"'service:read' on "web""#)),
+    ("PUT", "/v1/release/web?abort", "", WriteInvalid(r#"'service:write' on "web""#)),
+    ("DELETE", "/v1/release/web", "", Write(r#"'service:write' on "web""#)),
     ("GET", "/v1/traffic", "", Rows(r#""web""#, r#""db""#)),
     ("GET", "/v1/traffic/timeline?service=web", "", Read(r#"'service:read' on "web""#)),
     // Recent changes.

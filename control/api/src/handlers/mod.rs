@@ -18,6 +18,7 @@ pub(crate) mod operator;
 pub(crate) mod problems;
 pub(crate) mod prometheus;
 pub(crate) mod query;
+pub(crate) mod release;
 pub(crate) mod resolve;
 pub(crate) mod session;
 pub(crate) mod snapshot;

@@ -118,6 +118,7 @@ async fn write(call: &mut Call<'_>) -> Result<Response, Failure> {
     call.api.timelines.lock().in_term(term).add(&summary, interval, Instant::now());
     let access = call.access()?;
     let may_read = |service: &str| access.allows(Resource::Service, service, Level::Read);
+    summary.services.iter().filter(|calls| may_read(&calls.service)).for_each(|calls| call.api.releases.observe(calls));
     let receipt = call.api.traffic.lock().put(summary, may_read, Instant::now());
     Ok(json(&receipt, call.pretty()))
 }

@@ -7,7 +7,7 @@ const GROUPS: [(&str, &str); 10] = [
     ("Set up and run", "agent init validate reload"),
     ("Inspect and diagnose", "status doctor top events monitor info rtt debug"),
     ("Services and nodes", "services checks nodes catalog maint"),
-    ("Traffic and service mesh", "config resolve intention connect grpc"),
+    ("Traffic and service mesh", "release config resolve intention connect grpc"),
     ("Keys and coordination", "kv lock session watch event exec"),
     ("Security", "acl login logout tls keygen keyring"),
     ("Cluster", "members join leave force-leave operator"),

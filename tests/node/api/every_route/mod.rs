@@ -47,6 +47,7 @@ const DURATIONS: &[(&str, Form)] = &[
     ("ConnectTimeout", Text),
     ("DeregisterCriticalServiceAfter", Text),
     ("ForgetAfter", Text),
+    ("Plan.StepTime", Text),
     ("IdleTimeout", Text),
     ("IntermediateCertTTL", Text),
     ("Interval", Text),

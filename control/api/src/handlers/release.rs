@@ -1,0 +1,138 @@
+//! `/v1/release/…`: guarded releases. The leader of the primary datacenter runs them, and other nodes pass requests on.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use callboard_proto::acl::{Level, Resource};
+use callboard_proto::api::query::Consistency;
+use callboard_release::{Action, Error, ReleasePlan, ReleaseReport};
+use http::Method;
+use tracing::warn;
+
+use super::kv::exclusive;
+use crate::api::Api;
+use crate::audit_log::{AuditLine, Verdict};
+use crate::relay::ask_leader;
+use crate::reply::{Failure, Response, json, mark_filtered};
+use crate::request::{BODY_MAX, Call};
+use crate::route::{Route, delete, get, put};
+use crate::route_schema::*;
+
+const PATH: &str = "/v1/release/";
+/// How often the leader looks at each release.
+const TURN: Duration = Duration::from_secs(1);
+
+const ACTIONS: &[Parameter] = &[
+    parameter("prepare", "Only keep calls away from the new instances", Value::Flag),
+    parameter("pause", "Stay at the present step", Value::Flag),
+    parameter("resume", "Continue a release that is paused or held", Value::Flag),
+    parameter("promote", "Give all calls to the new instances", Value::Flag),
+    parameter("abort", "Give all calls to the old instances", Value::Flag),
+];
+
+pub(crate) const ROUTES: &[Route] = &[Route {
+    path: PATH,
+    operations: &[
+        get("Show the last release of a service, or all releases that are in effect", |call| Box::pin(read(call)))
+            .of("service")
+            .at_primary()
+            .returns(schema_of::<Vec<ReleaseReport>>())
+            .extension(),
+        put("Start or change the release of a service", |call| Box::pin(write(call, Method::PUT)))
+            .of("service")
+            .at_primary()
+            .with(&[ACTIONS])
+            .accepts(maybe::<ReleasePlan>())
+            .returns(schema_of::<ReleaseReport>())
+            .extension(),
+        delete("Remove a release from the rules of a service", |call| Box::pin(write(call, Method::DELETE)))
+            .of("service")
+            .at_primary()
+            .returns(schema_of::<bool>())
+            .extension(),
+    ],
+}];
+
+async fn read(call: &mut Call<'_>) -> Result<Response, Failure> {
+    call.read_options()?;
+    if !call.api.cluster.is_leader() {
+        return ask_leader(call, Method::GET).await;
+    }
+    let access = call.access_in(&call.api.cluster.query(Consistency::Leader).await?.registry)?;
+    let services = if call.rest.is_empty() {
+        call.api.releases.services()
+    } else {
+        access.permit(Resource::Service, call.rest, Level::Read)?;
+        vec![call.rest.to_owned()]
+    };
+    let readable = services.iter().filter(|service| access.allows(Resource::Service, service, Level::Read));
+    let reports: Vec<_> = readable.filter_map(|service| call.api.releases.report(service)).collect();
+    let mut response = json(&reports, call.pretty());
+    if access.left_out() {
+        mark_filtered(&mut response);
+    }
+    Ok(response)
+}
+
+async fn write(call: &mut Call<'_>, method: Method) -> Result<Response, Failure> {
+    if !call.api.cluster.is_leader() {
+        return ask_leader(call, method).await;
+    }
+    let service = call.argument("Missing service name")?.to_owned();
+    call.permit(Resource::Service, &service, Level::Write)?;
+    let action = if method == Method::DELETE { Action::Clear } else { action(call).await? };
+    call.refuse_unknown("change the release in another way")?;
+    call.api.releases.act(&service, action, call.author()?).await.map_err(|error| match error {
+        Error::Invalid(_) => Failure::BadRequest(error.to_string()),
+        Error::NotFound(_) => Failure::NotFound(error.to_string()),
+        Error::Conflict(text) => Failure::Conflict(text),
+        Error::Cluster(error) => error.into(),
+    })?;
+    Ok(match method {
+        Method::DELETE => json(&true, call.pretty()),
+        _ => json(&call.api.releases.report(&service), call.pretty()),
+    })
+}
+
+async fn action(call: &mut Call<'_>) -> Result<Action, Failure> {
+    exclusive(call, &["prepare", "pause", "resume", "promote", "abort"])?;
+    let plain =
+        [("pause", Action::Pause), ("resume", Action::Resume), ("promote", Action::Promote), ("abort", Action::Abort)];
+    if let Some((_, action)) = plain.into_iter().find(|(name, _)| call.params.has(name)) {
+        return Ok(action);
+    }
+    let body = call.body(BODY_MAX).await?;
+    let plan = call.decode(&body)?;
+    Ok(if call.params.has("prepare") { Action::Prepare(plan) } else { Action::Start(plan) })
+}
+
+/// Advances the releases while this node leads the primary datacenter, until it stops.
+pub async fn advance_releases(api: Arc<Api>) {
+    let mut failing = BTreeSet::new();
+    while api.stop.run_until_cancelled(tokio::time::sleep(TURN)).await.is_some() {
+        let is_in_charge = api.cluster.is_leader() && !api.replication.is_secondary();
+        let services = if is_in_charge { api.releases.services() } else { Vec::new() };
+        api.releases.retain(&services);
+        let failed_before = std::mem::take(&mut failing);
+        for service in services {
+            match api.stop.run_until_cancelled(api.releases.advance(&service)).await {
+                Some(Ok(Some(decision))) => audit(&api, service, decision),
+                Some(Err(error)) => {
+                    if !failed_before.contains(&service) {
+                        warn!(service, %error, "could not advance a release; retrying");
+                    }
+                    failing.insert(service);
+                }
+                Some(Ok(None)) | None => {}
+            }
+        }
+    }
+}
+
+fn audit(api: &Api, target: String, decision: String) {
+    if let Some(log) = &api.audit_log {
+        let operations = vec![decision];
+        log.enqueue(AuditLine { route: Some(PATH), target, operations, result: Verdict::Ok, ..AuditLine::default() });
+    }
+}

@@ -1,0 +1,6 @@
+//! `release`: starts, follows and ends the guarded release of a service.
+
+mod command;
+mod screen;
+
+pub(crate) use command::{Release, run};
