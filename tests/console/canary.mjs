@@ -1,4 +1,4 @@
-// At a client agent: a first canary from nothing; it begins to fail, is found from the overview, and its rule is rolled back.
+// At a client agent: a first split by hand; it begins to fail, is found from the overview, and its rule is rolled back.
 
 import assert from "node:assert/strict";
 import { accessible, api, drive, fits, harness, until } from "./browser.mjs";
@@ -21,7 +21,10 @@ await drive(async (page, { expect }) => {
   const canary = await deploy(3, "v2", 60);
   await page.goto(`${agent}/ui/dc1/services/checkout/routing`);
   await page.getByText("3 of 3 instances usable").waitFor();
-  await press("Start a canary");
+  await page.locator(".card").filter({ hasText: "2. Split" }).getByRole("button", { name: "Add" }).click();
+  await press("Add a target");
+  await dialog.getByLabel("Percent").first().fill("90");
+  for (const [at, subset] of ["not-v2", "v2"].entries()) await dialog.getByLabel("Subset", { exact: true }).nth(at).fill(subset);
   for (const text of ["2 of 2 instances usable", "1 of 1 instances usable", "changes from tcp to http"]) await dialog.getByText(text).waitFor();
   await fits(page, "canary");
   await press("Save");

@@ -86,12 +86,6 @@ await drive(async (page, { expect, asks }) => {
   assert.deepEqual(await defaults(), ["beta,grpc,", "web,grpc,shop"]);
   assert.deepEqual((await api("GET", "/v1/config/service-router/web")).Routes[0].Match.HTTP.Header, [{ Name: "x-beta", Exact: "yes" }]);
 
-  // Without versions or tags, the newest instance is the canary.
-  await page.getByText("The protocol is grpc").waitFor();
-  await press("Start a canary");
-  await save();
-  assert.deepEqual((await api("GET", "/v1/config/service-splitter/web")).Splits[1], { Weight: 10, ServiceSubset: "web-2" });
-
   await page.goto(`${node}/ui/dc1/services/mail/routing`);
   await edit("Defaults");
   await dialog.getByLabel("Protocol").selectOption("http2");

@@ -78,6 +78,12 @@ fn a_first_canary_is_started_found_failing_and_rolled_back() {
 }
 
 #[test]
+#[ignore = "needs Chromium: cargo verify"]
+fn a_release_is_started_shown_and_ended() {
+    run_at(["n1", "agent"], "release.mjs", &json!({}), &[]);
+}
+
+#[test]
 #[ignore = "takes minutes: cargo verify long console"]
 fn long_screenshot() {
     run_at(["n1", "agent"], "screenshot.mjs", &json!({}), &[]);

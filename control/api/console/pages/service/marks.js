@@ -6,6 +6,7 @@ import { count } from "../../lib/format.js";
 import { authorOf, configHistory } from "../../lib/history.js";
 import { useData } from "../../lib/live.js";
 import { usePolled } from "../../lib/poll.js";
+import { stateOf, useRelease } from "./release.js";
 import { ENTRY_TITLES } from "./rules.js";
 
 /** @typedef {{ time: number, kind: "deployment" | "rule", text: string }} Mark */
@@ -33,6 +34,9 @@ function ruleChange(version) {
   return { time: Date.parse(version.Time ?? ""), kind: "rule", text: `${title} ${version.Action === "delete" ? "removed" : "changed"}${author && ` by ${author}`}` };
 }
 
+/** @param {import("./release.js").Decision} decision @returns {Mark} */
+const releaseChange = (decision) => ({ time: Date.parse(decision.Time ?? ""), kind: "rule", text: `Release of ${decision.Label} ${stateOf(decision)}` });
+
 /**
  * The marks after a time, newest first, and why some may be missing.
  * @param {string} name
@@ -42,10 +46,14 @@ export function useMarks(name, since) {
   // Polled, because every flapping check of the cluster is a hint of the change log.
   const changes = usePolled(url`/v1/changes?kind=instance&service=${name}`, 5000);
   const rules = Object.keys(ENTRY_TITLES).map((kind) => useData(configHistory(kind, name), [["config", kind]]));
+  const { release } = useRelease(name);
+  const decisions = release ? [...release.Earlier, release.Current] : [];
+  // One decision writes several entries.
+  const edits = rules.flatMap(({ value }) => value ?? []).filter(({ Time }) => !decisions.some((decision) => decision.Time === Time));
   /** @type {Mark[]} */
   const marks = [
     ...deployments((changes.value ?? []).filter((/** @type {Change} */ { Time }) => Date.parse(Time) >= since)),
-    ...rules.flatMap(({ value }) => value ?? []).map(ruleChange).filter(({ time }) => time >= since),
+    ...[...edits.map(ruleChange), ...decisions.reverse().map(releaseChange)].filter(({ time }) => time >= since),
   ];
   return { marks: marks.sort((a, b) => b.time - a.time), error: [changes, ...rules].find(({ error }) => error)?.error };
 }

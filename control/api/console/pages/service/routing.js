@@ -8,7 +8,6 @@ import { entryOf, useEntry } from "./entries.js";
 import { EditButton, RuleEditor } from "./rule-editor.js";
 import { conditionOf, effectsOf, resolverRules, shares, targetName, targetOf } from "./rules.js";
 import { Shares } from "./shares.js";
-import { proposeCanary } from "./subsets.js";
 
 /** @typedef {import("./rules.js").ConfigEntry} ConfigEntry */
 
@@ -19,13 +18,12 @@ export function Routing({ name, instances }) {
   const resolver = useEntry("service-resolver", name);
   const defaults = useEntry("service-defaults", name);
   const global = useEntry("proxy-defaults", "global");
-  const [edited, setEdited] = useState(/** @type {{ kind: string, first?: object } | null} */ (null));
+  const [edited, setEdited] = useState(/** @type {{ kind: string } | null} */ (null));
   const all = { "service-router": router.entry, "service-splitter": splitter.entry, "service-resolver": resolver.entry, "service-defaults": defaults.entry };
   const missing = [router, splitter, resolver, defaults, global].find(({ data }) => !data.value);
   if (missing) return html`<${Show} data=${missing.data} what="the rules" />`;
   const protocolOf = (/** @type {string} */ service) => entryOf(defaults.data.value, service)?.Protocol || global.entry?.Config?.protocol || "tcp";
   const edit = (/** @type {keyof typeof all} */ kind) => html`<${EditButton} label=${all[kind] ? "Edit" : "Add"} open=${() => setEdited({ kind })} />`;
-  const startCanary = () => setEdited({ kind: "service-splitter", first: { Splits: proposeCanary(instances) } });
 
   return html`<div class="stack routing">
     <p class="soft">
@@ -49,10 +47,7 @@ export function Routing({ name, instances }) {
         : html`<p class="soft">All calls continue below, whatever their path or headers.</p>`}
     </section>
     <section class="card">
-      <div class="card-head">
-        <h2>2. Split</h2>
-        <div class="actions">${!splitter.entry && html`<${EditButton} label="Start a canary" open=${startCanary} />`}${edit("service-splitter")}</div>
-      </div>
+      <div class="card-head"><h2>2. Split</h2>${edit("service-splitter")}</div>
       <${Shares} name=${name} shares=${shares(name, splitter.entry, resolver.entry)} resolver=${resolver.entry} />
     </section>
     <section class="card">

@@ -41,13 +41,13 @@ function parse(text) {
   return entry;
 }
 
-/** @param {{ kind: string, first?: object, context: import("./prerequisites.js").Context, close: () => void }} props `first` fills a new entry */
-export function RuleEditor({ kind, first = KINDS[kind].first, context, close }) {
+/** @param {{ kind: string, context: import("./prerequisites.js").Context, close: () => void }} props */
+export function RuleEditor({ kind, context, close }) {
   const { name, all } = context;
   const Form = KINDS[kind].form;
   // The entry as it was when the dialog opened; a later change of another person is found by its index.
   const [stored] = useState(all[kind]);
-  const [text, setText] = useState(() => JSON.stringify(stored ? withoutIndexes(stored) : { Kind: kind, Name: name, ...first }, null, 2));
+  const [text, setText] = useState(() => JSON.stringify(stored ? withoutIndexes(stored) : { Kind: kind, Name: name, ...KINDS[kind].first }, null, 2));
   const [initial] = useState(text);
   const [asJson, setAsJson] = useState(false);
   const parsed = useMemo(() => {

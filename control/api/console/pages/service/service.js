@@ -14,6 +14,8 @@ import { Failures, figure, statusOf, Success, total, Unmeasured, useTraffic } fr
 import { Callers } from "./callers.js";
 import { History } from "./history.js";
 import { Instances } from "./instances.js";
+import { OPEN, Release, useRelease } from "./release.js";
+import { StartRelease } from "./release-form.js";
 import { Routing } from "./routing.js";
 import { Timeline } from "./timeline.js";
 
@@ -32,6 +34,8 @@ export default function Service({ params: { name, tab } }) {
   /** @type {Entry[] | undefined} */
   const entries = data.value;
   const { traffic, error } = useTraffic(name);
+  const { release, error: releaseError } = useRelease(entries?.length ? name : null);
+  const mayRelease = Boolean(entries?.length) && !(release?.InRules && OPEN.includes(release.Current.State));
   const [calls, problem] = [total(traffic?.Services ?? []), traffic?.Problems?.[0]];
   const counts = useMemo(() => {
     /** @type {Record<string, number>} */
@@ -53,11 +57,15 @@ export default function Service({ params: { name, tab } }) {
       title=${name}
       up=${{ label: "Services", href: link`services` }}
       facts=${entries && !needsSignIn && html`${calls.Rate > 0 && html`<span><${Success} of=${calls} /> success, ${figure(calls.Rate)} calls/s</span>`}<span>${count(entries.length, "instance")}</span><${StatusCounts} counts=${counts} of="instance" />`}
-    />
+    >
+      ${mayRelease && html`<${StartRelease} name=${name} instances=${entries} release=${release} />`}
+    <//>
+    ${release?.InRules && html`<${Release} release=${release} />`}
     ${problem && html`<section class="card call-problem" aria-label="Failing calls"><${StatusBadge} status=${statusOf(problem)}>${problem.Text}<//><${Failures} problem=${problem} max=${5} /></section>`}
     <${Show} data=${data} what="this service">
       ${() => needsSignIn ? html`<${IfReadable} what="services" needs=${["service", "node"]} />` : html`<${Tabs} tabs=${tabs} chosen=${tab === "topology" || tab === "intentions" ? "callers" : tab} href=${(/** @type {string} */ key) => link`services/${name}/` + key} />`}
     <//>
+    ${releaseError && html`<p class="note">The release cannot be read: ${releaseError.message}</p>`}
     <${Unmeasured} error=${error} />`;
 }
 

@@ -1,8 +1,6 @@
 // @ts-check
 // Proposes subsets from what tells the instances of a service apart: version, tags, other metadata, ID.
 
-import { byName } from "../../lib/format.js";
-
 /** @typedef {import("./service.js").Entry} Entry */
 /** @typedef {{ name: string, filter: string }} Subset */
 
@@ -27,15 +25,4 @@ export function proposeFilter(name, instances) {
   const all = instances.flatMap(subsetsOf);
   const complement = all.find((subset) => `not-${subset.name}` === name);
   return all.find((subset) => subset.name === name)?.filter ?? (complement ? `not (${complement.filter})` : "");
-}
-
-/** A split that sends a tenth of the calls to the instances that are like the newest one. @param {Entry[]} instances */
-export function proposeCanary(instances) {
-  const newestFirst = instances.toSorted(({ Service: a }, { Service: b }) => byName(b.Meta?.version ?? "", a.Meta?.version ?? "") || b.CreateIndex - a.CreateIndex);
-  const names = newestFirst.map((entry) => subsetsOf(entry).map(({ name }) => name));
-  const canary = names[0]?.find((name) => names.some((other) => !other.includes(name)));
-  if (!canary) return [{ Weight: 90, ServiceSubset: "stable" }, { Weight: 10, ServiceSubset: "canary" }];
-  const [other] = names.find((own) => !own.includes(canary)) ?? [];
-  const isComplement = names.every((own) => own.includes(other) !== own.includes(canary));
-  return [{ Weight: 90, ServiceSubset: isComplement ? other : `not-${canary}` }, { Weight: 10, ServiceSubset: canary }];
 }
