@@ -69,9 +69,18 @@ pub(crate) async fn run(id: &str) -> Result<(), Error> {
     let port = listener.local_addr()?.port();
     tokio::spawn(axum::serve(listener, router(id)).into_future());
 
+    let version = if id == stage::RELEASED { "2" } else { "1" };
     let client = Client::from_env()?;
     let me = client
-        .register(Service::new(stage::SERVICE).id(id).address("127.0.0.1").port(port).tags(["demo"]).ttl(TTL))
+        .register(
+            Service::new(stage::SERVICE)
+                .id(id)
+                .address("127.0.0.1")
+                .port(port)
+                .tags(["demo"])
+                .meta("version", version)
+                .ttl(TTL),
+        )
         .await?;
     let mut line = serde_json::json!({"id": id, "port": port}).to_string();
     line.push('\n');

@@ -1,5 +1,5 @@
 //! The demo (`cargo demo`): a control node, five instances and a sidecar under constant load. One instance is killed,
-//! one returns 500, one hangs, another one joins, and failed calls are counted.
+//! one returns 500, one hangs, another one joins, a bad version is released, and failed calls are counted.
 //!
 //! This file parses the command line; `play` defines the sequence of events, `stage` manages the processes, `load`
 //! makes the calls, `tally` counts them, `meter` counts their attempts at the instances, `dead` observes the killed
@@ -29,8 +29,8 @@ use crate::stage::Stage;
 type Error = Box<dyn std::error::Error + Send + Sync>;
 
 /// Run a control node, five instances of a service and a sidecar, and call the service through the SDK and through the
-/// sidecar. One instance is killed, one returns 500 for a while, one hangs for a while, and another one joins. Exits
-/// with 0 if no call failed after its retries.
+/// sidecar. One instance is killed, one returns 500 for a while, one hangs for a while, and another one joins. Then
+/// the release of a bad version aborts itself. Exits with 0 if no call failed after its retries.
 #[derive(Debug, Parser)]
 #[command(name = "demo")]
 struct Flags {

@@ -1,5 +1,5 @@
 //! The sequence of events under constant calls: one instance is killed, one returns 500 for a while, one hangs for a
-//! while, and a new one joins.
+//! while, a new one joins, and the release of a bad version aborts itself.
 
 use std::future::Future;
 use std::pin::pin;
@@ -15,23 +15,24 @@ use crate::fault::{Arrivals, Fault};
 use crate::instance::Behavior;
 use crate::meter::Meter;
 use crate::screen::{Joined, Report, RowShown, Screen};
-use crate::stage::{FAILING, FIRST, HANGING, HEALTHY, KILLED, NEW, Open, Stage};
+use crate::stage::{FAILING, FIRST, HANGING, HEALTHY, KILLED, NEW, Open, RELEASED, SERVICE, Stage};
 use crate::tally::{Counts, Tally};
 use crate::{Error, Flags, load};
 
 /// The events, each at a percentage of the time.
-const SCRIPT: [(u32, Event); 6] = [
+const SCRIPT: [(u32, Event); 7] = [
     (10, Event::Kill),
     (20, Event::Break(FAILING, Behavior::Fails)),
     (35, Event::Recover(FAILING)),
     (40, Event::Break(HANGING, Behavior::Hangs)),
     (55, Event::Recover(HANGING)),
-    (80, Event::Join),
+    (75, Event::Join),
+    (85, Event::Release),
 ];
 /// The time of the script if the demo runs until Ctrl-C.
 const OPEN_ENDED: Duration = Duration::from_secs(40);
-/// How long the demo goes on after its time while traffic has not returned to a recovered instance: the longest
-/// ejection.
+/// How long the demo goes on after its time while traffic has not returned to a recovered instance, or the release
+/// has not ended: the longest ejection.
 const OVERTIME: Duration = Duration::from_secs(30);
 /// The interval between two measurements.
 const TICK: Duration = Duration::from_millis(100);
@@ -42,6 +43,7 @@ enum Event {
     Break(&'static str, Behavior),
     Recover(&'static str),
     Join,
+    Release,
 }
 
 /// The state of the running demo.
@@ -54,6 +56,9 @@ struct Play<'a> {
     dead: Option<Dead>,
     faults: Vec<Fault>,
     joined: Option<Joined>,
+    is_releasing: bool,
+    /// Why the release was aborted.
+    aborted: Option<String>,
 }
 
 /// Runs until the time is over or `told` completes. Returns whether no call failed.
@@ -65,7 +70,18 @@ pub(crate) async fn run(stage: &mut Stage, flags: &Flags, told: impl Future<Outp
     let stop = CancellationToken::new();
     let _stop_on_error = stop.clone().drop_guard();
     let mut callers = load::start(&open, flags.callers, flags.every, &tally, &stop)?;
-    let mut play = Play { stage, open, screen, meter, stop, dead: None, faults: Vec::new(), joined: None };
+    let mut play = Play {
+        stage,
+        open,
+        screen,
+        meter,
+        stop,
+        dead: None,
+        faults: Vec::new(),
+        joined: None,
+        is_releasing: false,
+        aborted: None,
+    };
 
     let (started, length) = (Instant::now(), flags.run_for.unwrap_or(OPEN_ENDED));
     let mut script = SCRIPT.into_iter().peekable();
@@ -78,7 +94,8 @@ pub(crate) async fn run(stage: &mut Stage, flags: &Flags, told: impl Future<Outp
             _ = tick.tick() => play.measure().await?,
         }
         let ran = started.elapsed();
-        let overtime = if play.faults.iter().any(Fault::awaits_traffic) { OVERTIME } else { Duration::ZERO };
+        let overtime =
+            if play.is_releasing || play.faults.iter().any(Fault::awaits_traffic) { OVERTIME } else { Duration::ZERO };
         if flags.run_for.is_some_and(|time| ran >= time + overtime) {
             break;
         }
@@ -96,7 +113,14 @@ pub(crate) async fn run(stage: &mut Stage, flags: &Flags, told: impl Future<Outp
     let counts = tally.counts();
     play.draw(ran_for, &counts)?;
     let afterlife = play.dead.map(|dead| dead.seen());
-    play.screen.report(&Report { ran_for, counts: &counts, afterlife, faults: &play.faults, joined: play.joined })?;
+    play.screen.report(&Report {
+        ran_for,
+        counts: &counts,
+        afterlife,
+        faults: &play.faults,
+        joined: play.joined,
+        aborted: play.aborted,
+    })?;
     Ok(counts.failed_in_all() == 0 && counts.made.iter().all(|made| *made > 0))
 }
 
@@ -126,6 +150,15 @@ impl Play<'_> {
                 self.meter.add(NEW, &address);
                 format!("{NEW} has joined")
             }
+            Event::Release => {
+                self.stage.release("prepare", "-version 2").await?;
+                let address = self.stage.instance(RELEASED, &self.open.control).await?;
+                self.meter.add(RELEASED, &address);
+                self.meter.set(RELEASED, Behavior::Fails).await?;
+                self.stage.release("start", "-version 2 -detach").await?;
+                self.is_releasing = true;
+                format!("callboard release start {SERVICE} -version 2: {RELEASED} gets 1 % of the calls")
+            }
         };
         Ok(self.screen.say(&news)?)
     }
@@ -148,6 +181,15 @@ impl Play<'_> {
             }
         }
         self.meter.sample().await?;
+        if self.is_releasing {
+            let (_, body) = load::Plain::new(&self.open.control).get(&format!("/v1/release/{SERVICE}")).await?;
+            let current = &serde_json::from_slice::<serde_json::Value>(&body)?[0]["Current"];
+            if current["State"] == "aborted" {
+                self.is_releasing = false;
+                self.aborted = current["Reason"].as_str().map(str::to_owned);
+                self.screen.say("the release has aborted itself; version 2 gets no more calls")?;
+            }
+        }
         for fault in &mut self.faults {
             if let Some(news) = fault.observe(arrivals(&self.meter, fault.id), Instant::now()) {
                 self.screen.say(&news)?;
@@ -159,7 +201,7 @@ impl Play<'_> {
     fn draw(&mut self, ran: Duration, counts: &Counts) -> Result<(), Error> {
         let snapshot = self.open.watch.snapshot();
         let mut rows = Vec::new();
-        for id in FIRST.into_iter().chain(self.joined.is_some().then_some(NEW)) {
+        for id in FIRST.into_iter().chain([NEW, RELEASED].into_iter().filter(|id| self.meter.behavior(id).is_some())) {
             let member = snapshot.members().iter().find(|member| member.endpoint().id() == id);
             let registry = match member.map(|member| member.endpoint().health()) {
                 Some(Health::Passing) => "passing",

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use crate::dead::Afterlife;
 use crate::fault::Fault;
 use crate::instance::Behavior;
-use crate::stage::{FIRST, HEALTHY, KILLED, NEW};
+use crate::stage::{FIRST, HEALTHY, KILLED, NEW, RELEASED};
 use crate::tally::Counts;
 
 /// The width of the bar of the busiest instance.
@@ -39,6 +39,8 @@ pub(crate) struct Report<'a> {
     pub(crate) afterlife: Option<[Afterlife; 2]>,
     pub(crate) faults: &'a [Fault],
     pub(crate) joined: Option<Joined>,
+    /// Why the release was aborted.
+    pub(crate) aborted: Option<String>,
 }
 
 /// Writes to standard output.
@@ -123,7 +125,7 @@ impl Screen {
         if std::mem::replace(&mut self.greeted, true) {
             return Ok(());
         }
-        let ids: Vec<String> = FIRST.into_iter().chain([NEW]).map(|id| format!("{id:>10}")).collect();
+        let ids: Vec<String> = FIRST.into_iter().chain([NEW, RELEASED]).map(|id| format!("{id:>10}")).collect();
         let legend = "per instance: the calls a second that arrive at it, failed tries included";
         write(&format!("console {}\n{legend}\n time   calls  failed {}\n", self.console, ids.concat()))
     }
@@ -190,6 +192,9 @@ impl Screen {
                 text.push_str(&format!("  by {way}  first call {first}\n"));
             }
         }
+        text.extend(
+            report.aborted.iter().map(|reason| format!("release of version 2: aborted by itself\n  {reason}\n")),
+        );
         write(&text)
     }
 }

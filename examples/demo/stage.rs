@@ -27,6 +27,8 @@ pub(crate) const HEALTHY: &str = "hello-d";
 pub(crate) const FIRST: [&str; 5] = [KILLED, FAILING, HANGING, HEALTHY, "hello-e"];
 /// The instance that joins later.
 pub(crate) const NEW: &str = "hello-f";
+/// The only instance of version 2, which returns 500.
+pub(crate) const RELEASED: &str = "hello-g";
 
 /// How long the sidecar and the SDK may take to find the instances.
 const READY_LIMIT: Duration = Duration::from_secs(30);
@@ -114,6 +116,14 @@ impl Stage {
         command.args(["instance", id]).env("CALLBOARD_HTTP_ADDR", control);
         let port = self.start(id, command).await?["port"].as_u64().ok_or("an instance did not print its port")?;
         Ok(format!("127.0.0.1:{port}"))
+    }
+
+    /// Runs `callboard release` for the service.
+    pub(crate) async fn release(&self, subcommand: &str, flags: &str) -> Result<(), Error> {
+        let mut command = Command::new(self.programs.control());
+        command.args(["release", subcommand, SERVICE, "-http-addr", &self.ways()?.control]).args(flags.split(' '));
+        let output = command.env_clear().output().await?;
+        if output.status.success() { Ok(()) } else { Err(String::from_utf8_lossy(&output.stderr).into()) }
     }
 
     async fn start(&mut self, name: &str, command: Command) -> Result<Value, Error> {

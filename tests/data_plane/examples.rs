@@ -146,6 +146,7 @@ fn demo_shows_traffic_leaving_and_returning_without_a_failed_call() {
     for event in ["left hello-b", "returned to hello-b", "left hello-c", "returned to hello-c"] {
         assert!(process.stdout().contains(&format!("traffic has {event}")), "{event}:\n{}", process.stdout());
     }
+    assert!(process.stdout().contains("release of version 2: aborted by itself"), "{}", process.stdout());
     for line in process.stdout().lines().skip_while(|line| !line.starts_with("calls made")) {
         println!("figure: demo: {line}");
     }
