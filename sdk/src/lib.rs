@@ -80,6 +80,8 @@ pub mod route;
 pub mod signal;
 #[cfg(feature = "testing")]
 pub mod testing;
+#[doc(hidden)]
+pub mod token_bucket;
 #[cfg(feature = "tonic")]
 pub mod tonic;
 pub mod tower;

@@ -7,8 +7,8 @@ use serde::Deserialize;
 use serde_json::Value;
 use tokio::time::Instant;
 
-use super::bucket::Bucket;
 use crate::route::{CallView, Matcher, normalized};
+use crate::token_bucket::TokenBucket;
 
 /// Checks the rate limits of a config entry, if it has any.
 ///
@@ -22,9 +22,9 @@ pub fn validate(entry: &ConfigEntry) -> Result<(), String> {
 /// The buckets of one instance. The default limits nothing.
 #[derive(Debug, Default)]
 pub(super) struct Limits {
-    routes: Vec<(Matcher, Mutex<Bucket>)>,
+    routes: Vec<(Matcher, Mutex<TokenBucket>)>,
     /// For the requests that match no route.
-    rest: Option<Mutex<Bucket>>,
+    rest: Option<Mutex<TokenBucket>>,
 }
 
 #[derive(Default, Deserialize)]
@@ -62,7 +62,7 @@ impl Limits {
         let rest = match (level.requests_per_second, level.requests_max_burst) {
             (0, 0) => None,
             (0, _) => return Err("RateLimits.InstanceLevel: RequestsMaxBurst needs RequestsPerSecond".to_owned()),
-            (per_second, burst) => Some(Mutex::new(Bucket::new(per_second, burst))),
+            (per_second, burst) => Some(Mutex::new(TokenBucket::new(per_second.into(), burst))),
         };
         let routes = level.routes.into_iter().enumerate().map(|(number, route)| {
             route.compile().map_err(|reason| format!("RateLimits.InstanceLevel.Routes[{number}]: {reason}"))
@@ -80,12 +80,12 @@ impl Limits {
         let call = CallView { uri: &uri, ..*call };
         let of_route = self.routes.iter().find(|(matcher, _)| matcher.matches(&call)).map(|(_, bucket)| bucket);
         // The time is read under the lock, so that it never goes backwards for a bucket.
-        of_route.or(self.rest.as_ref()).is_none_or(|bucket| bucket.lock().take(Instant::now()))
+        of_route.or(self.rest.as_ref()).is_none_or(|bucket| bucket.lock().try_take(Instant::now()))
     }
 }
 
 impl Route {
-    fn compile(self) -> Result<(Matcher, Mutex<Bucket>), String> {
+    fn compile(self) -> Result<(Matcher, Mutex<TokenBucket>), String> {
         let Self { path_exact, path_prefix, path_regex, requests_per_second, requests_max_burst } = self;
         if [&path_exact, &path_prefix, &path_regex].iter().filter(|path| !path.is_empty()).count() != 1 {
             return Err("exactly one of PathExact, PathPrefix and PathRegex is required".to_owned());
@@ -97,7 +97,7 @@ impl Route {
             return Err("RequestsPerSecond must be at least 1".to_owned());
         }
         let matcher = Matcher::new(&HttpMatch { path_exact, path_prefix, path_regex, ..HttpMatch::default() });
-        let bucket = Bucket::new(requests_per_second, requests_max_burst);
+        let bucket = TokenBucket::new(requests_per_second.into(), requests_max_burst);
         Ok((matcher.map_err(|error| error.to_string())?, Mutex::new(bucket)))
     }
 }

@@ -2,7 +2,6 @@
 //!
 #![doc = include_str!("../../docs/rate-limits.md")]
 
-mod bucket;
 mod follow;
 mod layer;
 mod limiter;

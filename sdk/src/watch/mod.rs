@@ -21,7 +21,6 @@ pub(crate) mod mesh_endpoints;
 pub(crate) mod named_port;
 mod prepared_query;
 mod query_loop;
-mod rate_limit;
 mod removal_check;
 mod rows;
 mod service_loop;

@@ -16,9 +16,9 @@ use tokio::time::Instant;
 use tracing::debug;
 
 use super::blocking_query::{BlockingQuery, BlockingQuerySettings, Reply, Step};
-use super::rate_limit::TokenBucket;
 use crate::error::{Error, chain};
 use crate::registry::{Api, ApiResponse, RegistryHandle, decode, response_meta};
+use crate::token_bucket::TokenBucket;
 
 /// How long to wait after the registry refused a query: the reason rarely disappears without a change by an operator.
 const REFUSED_PAUSE: Duration = Duration::from_secs(30);
@@ -77,7 +77,7 @@ impl<T> QueryLoop<T> {
             api,
             path,
             query,
-            rate: TokenBucket::queries(now),
+            rate: TokenBucket::queries(),
             resume: now,
             has_value: false,
             read: Box::new(read),

@@ -25,7 +25,6 @@ use super::lineage::Lineage;
 use super::mass_removal::{MassRemovalGuard, MassRemovalSettings, Verdict};
 use super::prepared_query;
 use super::query_loop::{no_leader, query_settings, read_options};
-use super::rate_limit::TokenBucket;
 use super::removal_check::RemovalCheck;
 use super::rows::{endpoints, is_unheard};
 use super::service_state::{Origin, ServiceState};
@@ -34,6 +33,7 @@ use crate::endpoint::Endpoint;
 use crate::error::{Error, chain};
 use crate::net::{Dialer, Tasks};
 use crate::registry::{ApiResponse, Followed, RegistryHandle, read_meta, response_meta};
+use crate::token_bucket::TokenBucket;
 
 /// How long subscribers, and the next query, wait for the pickers of a new snapshot.
 const PICKERS_WAIT: Duration = Duration::from_millis(100);
@@ -110,7 +110,7 @@ impl ServiceLoop {
             return Box::pin(self.poll(&path, fallback)).await;
         }
         let mut query = BlockingQuery::new(query_settings(&self.registry));
-        let mut rate = TokenBucket::queries(Instant::now());
+        let mut rate = TokenBucket::queries();
         loop {
             tokio::time::sleep_until(rate.take(Instant::now())).await;
             let follows = query.question().index.is_some();
