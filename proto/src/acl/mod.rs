@@ -5,6 +5,7 @@
 //! to rules. Authentication happens elsewhere.
 
 mod authority;
+mod foreign;
 mod resource;
 pub mod rows;
 mod rules;

@@ -5,6 +5,7 @@
 
 use serde_json::Value;
 
+use super::foreign;
 use super::resource::Resource;
 use crate::hcl;
 
@@ -111,6 +112,31 @@ impl RuleSet {
     /// What is invalid, and where; see [`parse`](Self::parse).
     pub fn read(text: &str) -> Result<RuleSet, InvalidRules> {
         RuleSet::parse(&hcl::parse(text).map_err(|reason| InvalidRules(format!("Invalid rules: {reason}")))?)
+    }
+
+    /// Parses rules as Consul does, which ignores unknown and Enterprise blocks; also returns their names.
+    ///
+    /// Such blocks grant nothing, and what they take away holds: denials in the namespace or partition `default` apply,
+    /// and a rule with Sentinel code does not allow writing.
+    ///
+    /// # Errors
+    /// For an invalid rule of a known kind, or an unknown one that denies.
+    pub fn read_known(text: &str) -> Result<(RuleSet, Vec<String>), InvalidRules> {
+        let mut value = hcl::parse(text).map_err(|reason| InvalidRules(format!("Invalid rules: {reason}")))?;
+        let mut ignored = Vec::new();
+        Ok((RuleSet::parse_known(&mut value, &mut ignored)?, ignored))
+    }
+
+    fn parse_known(value: &mut Value, ignored: &mut Vec<String>) -> Result<RuleSet, InvalidRules> {
+        let scopes = foreign::remove(value, ignored);
+        let mut set = RuleSet::parse(value)?;
+        for mut scope in scopes {
+            let inner = RuleSet::parse_known(&mut scope, &mut Vec::new())?;
+            for rule in inner.rules.into_iter().filter(|rule| rule.grant == Grant::Deny) {
+                set.add(rule.resource, rule.label, rule.grant)?;
+            }
+        }
+        Ok(set)
     }
 
     /// Parses rules.
@@ -281,6 +307,25 @@ mod tests {
         let mut grants: Vec<_> = rules.iter().map(|rule| (rule.resource, rule.grant)).collect();
         grants.sort();
         grants
+    }
+
+    #[test]
+    fn foreign_blocks_grant_nothing_and_their_denials_hold() {
+        let check = |text: &str, meant: &str, ignored: &str| {
+            let (rules, names) = RuleSet::read_known(text).unwrap();
+            assert_eq!((rules, &*names.join(" ")), (RuleSet::read(meant).unwrap(), ignored), "{text}");
+        };
+        let denial = r#"key "a" { policy = "deny" }"#;
+        check(r#"acl = "read" namespace "default" { acl = "write" }"#, r#"acl = "read""#, "namespace");
+        check(&format!(r#"partition "default" {{ namespace_prefix "" {{ {denial} }} }}"#), denial, "partition");
+        check(&format!(r#"namespace "other" {{ {denial} }}"#), "", "namespace");
+        check(r#"wings = "read""#, "", "wings");
+        check(
+            r#"key "a" { policy = "write" sentinel { code = "x" } }"#,
+            r#"key "a" { policy = "list" }"#,
+            "key.sentinel",
+        );
+        assert!(RuleSet::read_known(r#"kye "a" { policy = "deny" }"#).unwrap_err().0.contains("kye"));
     }
 
     #[test]

@@ -94,7 +94,7 @@ impl Template {
     /// The rules for a given name.
     #[must_use]
     pub fn rules(self, name: &str) -> RuleSet {
-        use Resource::{Acl, Agent, Identity, Key, Mesh, Node, Operator, Query, Service};
+        use Resource::{Acl, Agent, Identity, Mesh, Node, Query, Service};
         let rule = |resource, label, grant| Rule { resource, label, grant };
         let one = |resource, name: &str, grant| rule(resource, Label::Exact(name.into()), grant);
         let all = |resource, grant| rule(resource, Label::Prefix("".into()), grant);
@@ -107,15 +107,9 @@ impl Template {
             Template::Dns => vec![all(Node, read), all(Service, read), all(Query, read)],
             Template::Node => vec![one(Node, name, write), all(Service, read)],
             Template::NomadClient => vec![all(Agent, read), all(Node, write), all(Service, write)],
-            Template::NomadServer => vec![
-                plain(Acl, write),
-                plain(Mesh, write),
-                plain(Operator, write),
-                all(Agent, read),
-                all(Key, read),
-                all(Node, write),
-                all(Service, write),
-            ],
+            Template::NomadServer => {
+                vec![plain(Acl, write), plain(Mesh, write), all(Agent, read), all(Node, write), all(Service, write)]
+            }
             Template::Service => vec![
                 one(Service, name, write),
                 one(Service, &format!("{name}-sidecar-proxy"), write),

@@ -62,6 +62,18 @@ pub struct HealthCheck {
     pub modify_index: Index,
 }
 
+/// A definition is stored as it was sent, with its field names in any case.
+fn with_consuls_names(fields: serde_json::Map<String, serde_json::Value>) -> serde_json::Value {
+    const NAMES: &str = "HTTP Header Method Body DisableRedirects TLSServerName TLSSkipVerify TCP TCPUseTLS UDP GRPC \
+                         GRPCUseTLS H2PING H2PingUseTLS OSService Interval Timeout TTL OutputMaxSize ScriptArgs Shell \
+                         DockerContainerID DeregisterCriticalServiceAfter AliasNode AliasService SessionName";
+    let rename = |name: String| {
+        let plain = name.replace('_', "");
+        NAMES.split(' ').find(|known| known.eq_ignore_ascii_case(&plain)).map_or(name, str::to_owned)
+    };
+    fields.into_iter().map(|(name, value)| (rename(name), value)).collect()
+}
+
 impl HealthCheck {
     /// Converts a row to its response format.
     #[must_use]
@@ -86,7 +98,7 @@ impl HealthCheck {
             exposed_port: 0,
             definition: match check.owner == CheckOwner::Agent || check.shown_definition.is_empty() {
                 true => serde_json::Value::Object(serde_json::Map::new()),
-                false => serde_json::from_str(&check.shown_definition).unwrap_or_default(),
+                false => with_consuls_names(serde_json::from_str(&check.shown_definition).unwrap_or_default()),
             },
             create_index: check.created,
             modify_index: check.modified,

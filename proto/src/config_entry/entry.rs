@@ -70,10 +70,19 @@ impl ConfigEntry {
     /// # Errors
     /// [`EntryError::Decode`] names the field that cannot be parsed, [`EntryError::Invalid`] the broken rule.
     pub fn parse(body: &[u8]) -> Result<ConfigEntry, EntryError> {
+        let entry = ConfigEntry::decode(body)?;
+        entry.validate()?;
+        Ok(entry)
+    }
+
+    /// Parses and normalizes an entry without validating it, which can take much longer.
+    ///
+    /// # Errors
+    /// [`EntryError::Decode`] names the field that cannot be parsed.
+    pub fn decode(body: &[u8]) -> Result<ConfigEntry, EntryError> {
         let value = json::parse(body).map_err(EntryError::Decode)?;
         let mut entry = ConfigEntry::read(loose::entry(value), Unknown::Refuse).map_err(EntryError::Decode)?;
         entry.normalise();
-        entry.validate()?;
         Ok(entry)
     }
 

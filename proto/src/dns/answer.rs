@@ -139,6 +139,15 @@ pub fn answer(zone: &Zone, settings: &Settings, query: &Query<'_>, asked: &Asked
     draft.finish()
 }
 
+/// An IPv4 address in IPv6 notation counts as IPv4.
+fn parse_address(text: &str) -> Result<IpAddr, std::net::AddrParseError> {
+    text.parse::<IpAddr>().map(|address| address.to_canonical())
+}
+
+fn is_host_name(text: &str) -> bool {
+    !text.is_empty() && parse_address(text).is_err() && is_encodable(text)
+}
+
 /// Detects duplicates. Replies are usually short, so a linear search is faster than hashing up to a certain size.
 struct Seen<T> {
     few: Vec<T>,
@@ -214,7 +223,7 @@ impl Draft<'_> {
     fn node(&mut self, node: NodeRow<'_>) {
         let ttl = self.settings.node_ttl;
         let asked = self.query.record_type;
-        match node.address.parse::<IpAddr>() {
+        match parse_address(node.address) {
             Ok(address) if asked.takes(address) => {
                 let record = self.own(ttl, RecordData::address(address));
                 self.reply.answers.push(record);
@@ -256,7 +265,7 @@ impl Draft<'_> {
         let mut host = None;
         for row in rows {
             let place = if row.address.is_empty() { row.node.address } else { row.address };
-            let Ok(address) = place.parse::<IpAddr>() else {
+            let Ok(address) = parse_address(place) else {
                 host = host.or(Some(place));
                 continue;
             };
@@ -292,10 +301,12 @@ impl Draft<'_> {
             if self.reply.answers.len() == SRV_ANSWERS_MAX {
                 break;
             }
-            let (target, place) = match row.address.parse::<IpAddr>() {
+            let (target, place) = match parse_address(row.address) {
                 Ok(address) => (self.place_name(&hex(address), "addr"), row.address),
-                Err(_) if row.address.is_empty() => (self.node_name(row.node.name), row.node.address),
-                Err(_) => (qualified(row.address), ""),
+                Err(_) if !row.address.is_empty() => (qualified(row.address), ""),
+                // The target must not be an alias (RFC 2782).
+                Err(_) if is_host_name(row.node.address) => (qualified(row.node.address), ""),
+                Err(_) => (self.node_name(row.node.name), row.node.address),
             };
             if !is_encodable(&target) || !seen.is_new((target.clone(), row.port)) {
                 continue;
@@ -327,11 +338,7 @@ impl Draft<'_> {
             }
             return;
         }
-        let data = match place.parse::<IpAddr>() {
-            Ok(address) => RecordData::address(address),
-            Err(_) if is_encodable(place) => RecordData::Cname(qualified(place)),
-            Err(_) => return,
-        };
+        let Ok(data) = parse_address(place).map(RecordData::address) else { return };
         self.reply.extras.push(Extra { answers_min, is_repeated, record: Record { name: target.clone(), ttl, data } });
     }
 
@@ -362,7 +369,7 @@ impl Draft<'_> {
             _ => return self.no_such_name(),
         }
         for server in &servers {
-            if let Ok(address) = server.address.parse() {
+            if let Ok(address) = parse_address(server.address) {
                 let name = self.node_name(server.name);
                 self.extra(0, Record { name, ttl, data: RecordData::address(address) });
             }
@@ -374,7 +381,8 @@ impl Draft<'_> {
             return self.no_such_name();
         }
         let asked = self.query.record_type;
-        let mut addresses: Vec<IpAddr> = servers.iter().filter_map(|server| server.address.parse().ok()).collect();
+        let mut addresses: Vec<IpAddr> =
+            servers.iter().filter_map(|server| parse_address(server.address).ok()).collect();
         addresses.retain(|address| asked.takes(*address));
         shuffle(&mut addresses, self.query.random, |_| 1);
         for address in addresses.into_iter().take(NAME_SERVERS_MAX) {
