@@ -49,6 +49,7 @@ fn writes_and_refusals_are_logged_without_secrets_and_values() {
         (anonymous, "GET", &format!("/v1/acl/token/{secret}"), "", "/v1/acl/token/ <hidden> [] 403 refused"),
         (known, "PUT", &format!("/v1/acl/destroy/{secret}"), "", "  [] 404 refused"),
         (known, "PUT", "/v1/agent/service/register", r#"{"Name": "db"}"#, "/v1/agent/service/register db [] 200 ok"),
+        (known, "PUT", "/v1/traffic", r#"{"Caller": "db", "Process": "p", "PeriodMs": 5000}"#, ""),
         (known, "PUT", "/v1/txn", txn, "/v1/txn  [] 200 ok"),
     ];
     // The harness has been refused while it waited for the start.

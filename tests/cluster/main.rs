@@ -14,6 +14,7 @@
 //! | `decisions` | an operator's drain, maintenance and weight |
 //! | `events`, `coordinates` | user events and network coordinates |
 //! | `node_port`, `readable_secrets` | the RPC port; the secrets of tokens |
+//! | `expensive_writes` | the largest bodies of all routes, which must not depose the leader |
 //! | `size` | large snapshots and files, the quota, the cost of a change among many rows |
 //! | `datacenters` | several linked clusters |
 //! | `upgrade` | data and clusters of released versions |
@@ -31,6 +32,7 @@ mod default_ports;
 mod disclosure;
 mod durability;
 mod events;
+mod expensive_writes;
 mod full_host;
 mod history;
 mod identity;

@@ -77,6 +77,14 @@ fn the_declared_types_hold() {
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
 }
 
+#[test]
+#[ignore = "needs Node.js: cargo verify"]
+fn the_sources_are_formatted() {
+    let mut command = Command::new(needs::program("node"));
+    command.arg(tools::NPM.file("node_modules").join("prettier/bin/prettier.cjs")).current_dir(workspace());
+    callboard_tests::process::succeed(command.args(["--check", "control/api/console/**/*.js", "!**/vendor/**"]));
+}
+
 /// The libraries have their types in their npm packages; the console has only their code.
 fn settings(modules: &Path) -> serde_json::Value {
     let module = |name: &str| [modules.join(name)];

@@ -4,7 +4,7 @@ use std::os::unix::net::UnixDatagram;
 use std::process::Command;
 
 use callboard_tests::member::LONG;
-use callboard_tests::node::Node;
+use callboard_tests::node::{MANAGEMENT, Node};
 use callboard_tests::process::succeed;
 use callboard_tests::tls::certificates;
 use callboard_tests::{binaries, wait};
@@ -107,4 +107,52 @@ fn gossip_from_other_networks_is_refused() {
     let port = &node.http.get("/v1/agent/self").json()["Member"]["Port"];
     assert_eq!(Node::dev().http.put(&format!("/v1/agent/join/127.0.0.1:{port}"), "").status, 500);
     wait::until_true("the reason", LONG, || node.process.stderr().contains("outside serf_lan_allowed_cidrs"));
+}
+
+#[test]
+fn a_second_interface_may_be_absent_and_a_check_needs_only_an_id() {
+    let file =
+        r#"addresses { http = "127.0.0.1 {{ GetInterfaceIP \"bridge9\" }}" } check { id = "backup" ttl = "25h" }"#;
+    assert_eq!(Node::dev_with(&["-hcl", file]).http.get("/v1/agent/checks").json()["backup"]["Name"], "backup");
+}
+
+#[test]
+fn external_nodes_are_shown_as_by_consul() {
+    let node = Node::dev();
+    let id = "40e4a748-2192-161a-0510-9bf59fe950b5";
+    let check =
+        json!({"Name": "c", "Status": "passing", "Definition": {"http": "mail.example", "tls_skip_verify": true}});
+    for body in [
+        json!({"ID": id, "Node": "a", "Address": "mail.example", "Service": {"Service": "mail"}, "Check": check}),
+        json!({"Node": "b", "Address": "::ffff:10.0.0.4", "Service": {"Service": "mapped"}}),
+    ] {
+        _ = node.http.put_json("/v1/catalog/register", &body).ok();
+    }
+    for name in [id, &id[..8]] {
+        assert_eq!(node.http.get(&format!("/v1/catalog/node/{name}")).json()["Services"]["mail"]["ID"], "mail");
+    }
+    assert_eq!(
+        node.http.get("/v1/health/node/a").json()[0]["Definition"],
+        json!({"HTTP": "mail.example", "TLSSkipVerify": true})
+    );
+    for name in ["mapped.service.consul.", "b.node.consul."] {
+        assert_eq!(node.dns().addresses(name), [std::net::IpAddr::from([10, 0, 0, 4])]);
+    }
+    let reply = node.dns().ask("mail.service.consul.", hickory_proto::rr::RecordType::SRV);
+    assert!(reply.answers[0].to_string().ends_with(" mail.example."), "{reply}");
+}
+
+#[test]
+fn a_policy_with_a_namespace_grants_its_other_rules_and_the_command_says_so() {
+    let folder = tempfile::tempdir().unwrap();
+    let node = Node::guarded(folder.path(), json!({"default_policy": "deny"}));
+    let rules = r#"key "a" { policy = "write" } namespace "default" { key "b" { policy = "write" } }"#;
+    let mut create = Command::new(binaries::control());
+    create.args(["acl", "policy", "create", "-name", "p", "-token", MANAGEMENT, "-rules", rules]);
+    let output = create.arg(format!("-http-addr={}", node.http.address)).output().unwrap();
+    assert!(String::from_utf8_lossy(&output.stderr).contains("Rules.namespace"), "{output:?}");
+    let token =
+        node.http.with_token(MANAGEMENT).put_json("/v1/acl/token", &json!({"Policies": [{"Name": "p"}]})).ok().json();
+    let write = |path| node.http.request_as(token["SecretID"].as_str(), "PUT", path, b"").unwrap().status;
+    assert_eq!(["/v1/kv/a", "/v1/kv/b"].map(write), [200, 403]);
 }

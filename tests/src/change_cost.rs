@@ -18,6 +18,8 @@ use crate::wait::{until, until_true};
 pub enum Change {
     /// The status of one check, among the services of a client agent.
     AgentCheck,
+    /// An instance of a client agent that registers, is drained and leaves, after others that did.
+    DrainedJob,
     /// One key, under a prefix that a change stream follows.
     StreamedKey,
     /// One intention, among those of other services.
@@ -47,7 +49,7 @@ impl Scenario {
         let directory = tempfile::tempdir().expect("creating a directory succeeds");
         let start = |name, flags| Member::at("127.0.0.1", Command::new(program), name, directory.path(), flags, "{}");
         let (mut node, mut server) = (start("server", &["-server", "-bootstrap"]), None);
-        if change == Change::AgentCheck {
+        if matches!(change, Change::AgentCheck | Change::DrainedJob) {
             let agent = start("agent", &[]);
             agent.join(&node);
             server = Some(std::mem::replace(&mut node, agent));
@@ -116,6 +118,7 @@ impl Scenario {
                 // The agent's comparison with the registry follows later, and is part of the cost.
                 std::thread::sleep(Duration::from_millis(300));
             }
+            Change::DrainedJob => run_job(connection, state),
             Change::StreamedKey => put(connection, "/v1/kv/keys/0", &json!(state)),
             Change::Intention => put_intention(connection, 0, ["deny", "allow"][state]),
             Change::TrafficSummary => put(connection, "/v1/traffic", &traffic_summary(0)),
@@ -137,11 +140,18 @@ fn add(change: Change, http: Http, numbers: &[usize]) {
     for batch in numbers.chunks(if change == Change::StreamedKey { 64 } else { 1 }) {
         match change {
             Change::AgentCheck => put(connection, "/v1/agent/service/register", &service(batch[0])),
+            Change::DrainedJob => run_job(connection, batch[0]),
             Change::StreamedKey => put(connection, "/v1/txn", &batch.iter().map(key).collect()),
             Change::Intention => put_intention(connection, batch[0], "allow"),
             Change::TrafficSummary => put(connection, "/v1/traffic", &traffic_summary(batch[0])),
         }
     }
+}
+
+fn run_job(connection: &mut Connection, number: usize) {
+    put(connection, "/v1/agent/service/register", &json!({"Name": "job", "ID": format!("job{number}")}));
+    put(connection, &format!("/v1/decisions/maintenance/agent?instance=job{number}"), &json!({}));
+    put(connection, &format!("/v1/agent/service/deregister/job{number}"), &json!({}));
 }
 
 fn put_intention(connection: &mut Connection, number: usize, action: &str) {

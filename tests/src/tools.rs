@@ -41,6 +41,7 @@ pub const NPM: Tool = Tool::new(
         "playwright-core@1.66.1",
         "axe-core@4.14.1",
         "typescript@7.1.2",
+        "prettier@3.10.3",
         "preact@11.3.0",
         "@preact/signals@2.11.4",
         "htm@3.1.1",

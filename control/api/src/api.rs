@@ -30,17 +30,16 @@ use callboard_proto::text::Text;
 use callboard_registry::Registry;
 use callboard_release::Releases;
 use futures_util::future::BoxFuture;
-use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::audit_log::AuditLog;
-use crate::change_stream::ChangeFeeds;
-use crate::gzip::GzipCache;
-use crate::last_answers::LastAnswers;
-use crate::limits::HttpLimits;
-use crate::reply::Failure;
-use crate::response_cache::ResponseCache;
-use crate::turns::Turns;
+use crate::guard::limits::HttpLimits;
+use crate::query::feed::ChangeFeeds;
+use crate::response::cache::ResponseCache;
+use crate::response::gzip::GzipCache;
+use crate::response::last_answers::LastAnswers;
+use crate::response::reply::Failure;
+use crate::response::turns::Turns;
 
 /// Reloads the configuration; returns why it was rejected.
 pub type Reload = Arc<dyn Fn() -> Pin<Box<dyn Future<Output = Result<(), String>> + Send>> + Send + Sync>;
@@ -79,6 +78,8 @@ pub struct Parts {
     pub certificates: Vec<Arc<Tls>>,
     /// The audit log, if it is on.
     pub audit_log: Option<AuditLog>,
+    /// Whether the audit log includes heartbeats and traffic summaries.
+    pub audits_heartbeats: bool,
     /// Access control.
     pub acl: Arc<Acl>,
     /// The names and addresses of this node.
@@ -105,95 +106,55 @@ pub struct Parts {
 pub struct Api {
     /// A reference to this API, for responses that outlive their request.
     me: Weak<Api>,
-    pub(crate) cluster: Cluster,
-    pub(crate) links: Links,
-    pub(crate) copies: Copies,
-    pub(crate) replication: Replication,
-    pub(crate) local: LocalState,
-    pub(crate) checks: Checks,
-    pub(crate) sessions: Sessions,
-    pub(crate) authority: Authority,
-    pub(crate) events: Events,
-    pub(crate) changes: ChangeLog,
-    pub(crate) snapshots: ScheduledSnapshots,
-    pub(crate) certificates: Vec<Arc<Tls>>,
+    parts: Parts,
     pub(crate) problems: ProblemCache,
-    pub(crate) audit_log: Option<AuditLog>,
-    pub(crate) acl: Arc<Acl>,
-    pub(crate) identity: Arc<Identity>,
-    pub(crate) telemetry: Arc<Telemetry>,
     /// Gives other hashes after a restart, and at other nodes.
     pub(crate) lineage: RandomState,
-    pub(crate) sidecar_ports: (u16, u16),
     /// Held while a sidecar port is chosen.
     pub(crate) sidecar_turn: tokio::sync::Mutex<()>,
-    pub(crate) limits: Arc<ArcSwap<HttpLimits>>,
-    pub(crate) monitor: LogStream,
-    pub(crate) read_locally: ReadLocally,
-    pub(crate) reload: Reload,
-    pub(crate) stop: CancellationToken,
+    heavy_turn: tokio::sync::Mutex<()>,
     pub(crate) answers: ResponseCache,
     pub(crate) turns: Turns,
     pub(crate) last_answers: LastAnswers,
     pub(crate) feeds: ChangeFeeds,
-    pub(crate) traffic: Arc<parking_lot::Mutex<TrafficTable>>,
     pub(crate) releases: Releases,
     pub(crate) timelines: parking_lot::Mutex<Timelines>,
     pub(crate) zipped: GzipCache,
-    pub(crate) leave: CancellationToken,
+}
+
+impl std::ops::Deref for Api {
+    type Target = Parts;
+
+    fn deref(&self) -> &Parts {
+        &self.parts
+    }
 }
 
 impl Api {
     /// Creates the API of a node.
     #[must_use]
     pub fn new(parts: Parts) -> Arc<Api> {
-        let Parts { cluster, local, checks, sessions, authority, events, acl, identity, telemetry, .. } = parts;
-        let Parts { changes, sidecar_ports, limits, monitor, reload, stop, leave, .. } = parts;
         Arc::new_cyclic(|me| Api {
             me: me.clone(),
-            releases: Releases::new(cluster.clone()),
-            cluster,
-            links: parts.links,
-            copies: parts.copies,
-            replication: parts.replication,
-            local,
-            checks,
-            sessions,
-            authority,
-            events,
-            changes,
-            snapshots: parts.snapshots,
-            certificates: parts.certificates,
+            releases: Releases::new(parts.cluster.clone()),
+            parts,
             problems: ProblemCache::default(),
-            audit_log: parts.audit_log,
-            acl,
-            identity,
-            telemetry,
-            sidecar_ports,
             lineage: RandomState::new(),
             sidecar_turn: tokio::sync::Mutex::default(),
-            limits,
-            monitor,
-            read_locally: parts.read_locally,
-            reload,
-            stop,
+            heavy_turn: tokio::sync::Mutex::default(),
             answers: ResponseCache::default(),
             turns: Turns::default(),
             last_answers: LastAnswers::default(),
             feeds: ChangeFeeds::default(),
-            traffic: parts.traffic,
             timelines: parking_lot::Mutex::default(),
             zipped: GzipCache::default(),
-            leave,
         })
     }
 
-    /// Waits for a change; false when the wait is over: `deadline` has passed, or the node stops.
-    pub(crate) async fn wait(&self, deadline: Instant, change: impl Future) -> bool {
-        tokio::select! {
-            changed = tokio::time::timeout_at(deadline, change) => changed.is_ok(),
-            () = self.stop.cancelled() => false,
-        }
+    /// Runs validation that may take long, for one request at a time and without holding up the tasks of Raft.
+    pub(crate) async fn heavy<T>(&self, work: impl FnOnce() -> T) -> T {
+        let _turn = self.heavy_turn.lock().await;
+        callboard_cluster::long_work(work)
     }
 
     /// An owned reference to this API, for a response that outlives its request.

@@ -12,7 +12,8 @@ use crate::node::{Node, PROGRAM};
 use crate::table::{Aim, Table, median};
 
 /// Each change with its name, the usual number of rows, and the changes in a round.
-const CASES: [(Change, &str, usize, usize); 4] = [
+const CASES: [(Change, &str, usize, usize); 5] = [
+    (Change::DrainedJob, "drained job on an agent", 90, 20),
     (Change::AgentCheck, "check on an agent", 100, 10),
     (Change::StreamedKey, "key under a streamed prefix", 20_000, 100),
     (Change::Intention, "intention", 500, 100),

@@ -290,6 +290,10 @@ impl Api {
         if answer.header(FILTERED_BY_ACLS) == Some("true") && !TOLD.swap(true, Ordering::Relaxed) {
             print_note("The result is incomplete: the token may not read all of it");
         }
+        let ignored = answer.header("x-callboard-ignored").filter(|_| target.as_str().starts_with("/v1/acl/policy"));
+        if let Some(names) = ignored {
+            print_note(format!("These parts of the policy are unknown, and grant nothing: {names}"));
+        }
         Ok(answer)
     }
 

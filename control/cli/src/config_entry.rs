@@ -6,11 +6,10 @@ use http::StatusCode;
 use serde_json::Value;
 
 use crate::client::{Api, ClientFlags, Target, decode, rows};
-use crate::confirm::Consent;
 use crate::definition_file;
 use crate::error::{CommandResult, Failure, Kind};
 use crate::flags::ListFlag;
-use crate::history::{History, Listing, Span};
+use crate::history::{History, Listing, Purging, Span};
 use crate::output::{print_json, print_line, text};
 
 /// Read and write config entries
@@ -50,7 +49,7 @@ enum ConfigCommand {
     /// Delete the old versions of an entry permanently
     Purge {
         #[command(flatten)]
-        consent: Consent,
+        which: Purging,
         #[command(flatten)]
         entry: One,
     },
@@ -149,7 +148,7 @@ pub(crate) async fn run(config: Config) -> CommandResult {
         }
         ConfigCommand::Diff { span, entry } => entry.history()?.diff(&span).await,
         ConfigCommand::Rollback { version, entry } => entry.history()?.roll_back(version, false).await,
-        ConfigCommand::Purge { consent, entry } => entry.history()?.purge(false, &consent).await,
+        ConfigCommand::Purge { which, entry } => entry.history()?.purge(false, &which).await,
     }
 }
 

@@ -8,7 +8,7 @@ use crate::client::{Api, Target, decode};
 use crate::confirm::Consent;
 use crate::error::{CommandResult, Failure, Kind, PROBLEMS_FOUND};
 use crate::flags::ListFlag;
-use crate::output::{cells, pretty, print_line, table, write, write_value};
+use crate::output::{cells, pretty, print_line, print_note, table, write, write_value};
 use crate::unified_diff::{self, Compared};
 
 const OF_KEYS: &str = "/v1/history/kv/";
@@ -34,6 +34,15 @@ pub(crate) struct Span {
     /// The newer version [default: the newest]
     #[arg(long, value_name = "VERSION")]
     to: Option<u64>,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Purging {
+    /// Purge only this version; may be repeated
+    #[arg(long, value_name = "VERSION")]
+    version: Vec<u64>,
+    #[command(flatten)]
+    consent: Consent,
 }
 
 /// The versions of a key, a prefix or a config entry.
@@ -64,7 +73,10 @@ impl History {
                 return write_value(&[&value[..], b"\n"].concat()).map(|()| 0);
             }
             None if listing.deleted => self.api.json(READING, self.target(None).flag("deleted", true)).await?,
-            None => self.versions().await?,
+            None => {
+                self.print_purges().await?;
+                self.versions().await?
+            }
         };
         if listing.shape.is_data() {
             let name = |row: &VersionShown| if listing.deleted { row.key.to_string() } else { row.version.to_string() };
@@ -83,7 +95,8 @@ impl History {
         let from = from.ok_or_else(|| {
             Failure::new(Kind::NotFound, format!("the history has no version of {:?} before {to}", self.name))
         })?;
-        let (old, new) = (self.value(from).await?, self.value(to).await?);
+        let old = self.value(from).await?;
+        let new = self.value(to).await?;
         let [from, to] = [from, to].map(|version| format!("{} (version {version})", self.name));
         Ok(if unified_diff::print((&from, old.as_ref()), (&to, new.as_ref()))? { PROBLEMS_FOUND } else { 0 })
     }
@@ -110,16 +123,53 @@ impl History {
         Ok(0)
     }
 
-    /// Deletes the old versions.
-    pub(crate) async fn purge(&self, is_tree: bool, consent: &Consent) -> CommandResult {
-        let what = if is_tree { format!("all keys that begin with {:?}", self.name) } else { self.name.clone() };
-        if !is_tree {
-            // A mistyped name must not pass for a purged secret.
-            self.versions().await?;
+    /// Deletes some or all old versions.
+    pub(crate) async fn purge(&self, is_tree: bool, purge: &Purging) -> CommandResult {
+        let of = if is_tree { format!("all keys that begin with {:?}", self.name) } else { self.name.clone() };
+        let versions: Vec<String> = purge.version.iter().map(u64::to_string).collect();
+        let what = if versions.is_empty() {
+            "the old versions".to_owned()
+        } else {
+            format!("version {}", versions.join(", "))
+        };
+        // Also fails for a mistyped name, which must not pass for a purged secret.
+        if !is_tree && self.versions().await?[0].current && versions.is_empty() {
+            print_note(
+                "The current value stays. If it is the secret, roll it back first, and purge only its -version.",
+            );
         }
-        consent.require(&format!("Delete the old versions of {what} permanently?"))?;
-        self.api.delete("Error purging the history", self.target(None).flag("recurse", is_tree)).await?;
-        print_line(format!("Purged the old versions of {what}")).map(|()| 0)
+        if !versions.is_empty() && self.purges().await?.is_none() {
+            return Err(Failure::new(
+                Kind::Failed,
+                "the server's release would purge all old versions; upgrade it first",
+            ));
+        }
+        purge.consent.require(&format!("Delete {what} of {of} permanently?"))?;
+        let target = versions.iter().fold(self.target(None), |target, version| target.maybe("version", Some(version)));
+        self.api.delete("Error purging the history", target.flag("recurse", is_tree)).await?;
+        print_line(format!("Purged {what} of {of}"))?;
+        print_note("Saved snapshots still have the values, and so do the servers' disks until two later checkpoints.");
+        Ok(0)
+    }
+
+    /// `None` if the server is of release 0.3.1, which responds with the versions, without values.
+    async fn purges(&self) -> Result<Option<Vec<VersionShown>>, Failure> {
+        let rows: Vec<VersionShown> = self.api.json(READING, self.target(None).flag("purges", true)).await?;
+        Ok(rows.iter().all(|row| row.value.is_some()).then_some(rows))
+    }
+
+    async fn print_purges(&self) -> Result<(), Failure> {
+        for purge in self.purges().await?.unwrap_or_default() {
+            let versions = purge.bytes().map_err(|error| Failure::caused_by(Kind::Failed, READING, &error))?;
+            let versions = String::from_utf8_lossy(versions.as_deref().unwrap_or_default());
+            let by = if purge.accessor.is_empty() {
+                String::new()
+            } else {
+                format!(" by {} {:?}", purge.accessor, purge.description)
+            };
+            print_note(format!("Version {versions} purged at {}{by}", purge.time.unwrap_or_default()));
+        }
+        Ok(())
     }
 
     fn target(&self, version: Option<u64>) -> Target {

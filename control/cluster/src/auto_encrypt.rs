@@ -14,7 +14,7 @@ use rcgen::KeyPair;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
-use crate::certificate_issuer::{AgentCertificate, CertificateRequest, PATH};
+use crate::agent::certificate_issuer::{AgentCertificate, CertificateRequest, PATH};
 use crate::handle::Cluster;
 use crate::private_files;
 use crate::rpc::{RpcClient, RpcTls, decode, encode};

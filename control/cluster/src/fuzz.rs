@@ -6,12 +6,12 @@ use callboard_registry::{ChangedTopics, Excerpt, Registry};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use crate::agent::observer::{ExcerptRequest, ExcerptResponse};
 pub use crate::gossip::fuzz::gossip;
-use crate::log_entry;
-use crate::observer::{ExcerptRequest, ExcerptResponse};
 use crate::rpc::{
     CommittedWrite, InitialVoter, LeaderRequest, LeaderResponse, ReadGuarantee, RequestError, decode, encode,
 };
+use crate::write::log_entry;
 
 /// Reads any bytes as a log entry: they are refused, or the commands decode again and can be applied.
 pub fn log_entry(entry: &[u8]) {

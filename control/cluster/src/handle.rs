@@ -15,20 +15,20 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 
 use crate::acl::{Secret, SharedTokens};
-use crate::batch::Proposal;
+use crate::comparison::state_hash::StateHashes;
 use crate::error::Error;
 use crate::gossip::{Gossip, MemberInfo, MemberList, TimedBroadcast};
-use crate::leader_forwarding::{Forwarder, Leader};
-use crate::lock_delay::LockDelays;
-use crate::log_entry;
 use crate::membership::bootstrap_promise::BootstrapPromise;
 use crate::membership::health_history::HealthHistory;
-use crate::quota::Quota;
-use crate::read_barrier::ReadBarriers;
+use crate::read::barrier::ReadBarriers;
 use crate::rpc::ReadGuarantee;
-use crate::state_hash::StateHashes;
 use crate::timings::Timings;
 use crate::watch::Hub;
+use crate::write::batch::Proposal;
+use crate::write::leader_forwarding::{Forwarder, Leader};
+use crate::write::lock_delay::LockDelays;
+use crate::write::log_entry;
+use crate::write::quota::Quota;
 
 /// The handle; clones are cheap and share one registry.
 #[derive(Clone)]
@@ -88,7 +88,7 @@ impl Cluster {
     /// # Errors
     /// See [`Error`] for whether the write took effect.
     pub async fn propose_for(&self, caller: Secret, command: Command) -> Result<Outcome, Error> {
-        self.propose_with(Some(caller).filter(|_| self.is_agent()), command).await
+        self.propose_with(Some(caller).filter(|_| !self.is_server()), command).await
     }
 
     /// Writes what this node has decided from its memory as leader, such as an expiry. The commands are never
@@ -123,7 +123,7 @@ impl Cluster {
     /// not know which nodes receive the log; the leader converts their commands.
     pub(crate) fn keeps_addresses(&self) -> bool {
         let has_joined = !self.status.borrow().voters.is_empty();
-        !self.is_agent() && has_joined && self.all_read_now(ADDRESS_COMMANDS)
+        self.is_server() && has_joined && self.all_read_now(ADDRESS_COMMANDS)
     }
 
     /// Whether every node that receives the log has stated that it reads the commands with this number.
@@ -222,6 +222,19 @@ impl Cluster {
     #[must_use]
     pub fn stop_reason(&self) -> Option<String> {
         self.shared.stop_reason.get().cloned()
+    }
+
+    /// Runs `work` anew in each term of this node as the leader, until `stop` is cancelled.
+    pub async fn while_leader<F: Future<Output = ()>>(&self, stop: CancellationToken, work: impl Fn() -> F) {
+        let terms = async {
+            while self.leadership_change(false).await.is_some() {
+                tokio::select! {
+                    _ = self.leadership_change(true) => {}
+                    () = work() => {}
+                }
+            }
+        };
+        stop.run_until_cancelled(terms).await;
     }
 
     /// Whether the log of this node was damaged, and a leader has not repaired it yet.

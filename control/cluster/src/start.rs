@@ -13,25 +13,31 @@ use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
+use crate::agent::observer::{Feed, Stored};
+use crate::comparison;
 use crate::gossip::{Gossip, MemberInfo, MemberRole};
 use crate::handle::{Cluster, Shared};
 use crate::identity::node_uuid;
-use crate::leader_forwarding::Forwarder;
-use crate::lock_delay::LockDelays;
-use crate::machine::RegistryMachine;
 use crate::membership::bootstrap_promise::BootstrapPromise;
 use crate::membership::health_history::HealthHistory;
+use crate::membership::recovery;
 use crate::membership::{bootstrap, cluster_id, coordinates, join, known_members, reconcile};
-use crate::observer::{Feed, Stored};
 use crate::options::{BootstrapMode, ClusterOptions};
-use crate::quota::Quota;
-use crate::read_barrier::ReadBarriers;
+use crate::read::barrier::ReadBarriers;
 use crate::rpc::{RpcClient, RpcServer};
-use crate::spool::FileSpool;
 use crate::timings::Timings;
+use crate::upkeep::hanging_log;
+use crate::upkeep::operator_log;
+use crate::upkeep::outdated;
+use crate::upkeep::size_monitor;
 use crate::watch::Hub;
-use crate::write_outcomes::WriteOutcomes;
-use crate::{batch, comparison, hanging_log, operator_log, outdated, recovery, size_monitor};
+use crate::write::batch;
+use crate::write::leader_forwarding::Forwarder;
+use crate::write::lock_delay::LockDelays;
+use crate::write::machine::RegistryMachine;
+use crate::write::outcomes::WriteOutcomes;
+use crate::write::quota::Quota;
+use crate::write::spool::FileSpool;
 
 impl Cluster {
     /// Opens the registry and starts to take part in the cluster. The caller builds the handlers from the cluster, and
@@ -139,15 +145,15 @@ impl Cluster {
             let cluster =
                 Cluster { forwarder, read_barriers, registry, hub, proposals, status, lock_delays, gossip, shared };
             tokio::spawn(cluster_id::run(cluster.clone(), id_file, stop.clone()));
-            if !cluster.observes() {
-                tokio::spawn(crate::cut_off::run(cluster.clone(), stop.clone()));
+            if !cluster.is_client_agent() {
+                tokio::spawn(crate::read::cut_off::run(cluster.clone(), stop.clone()));
                 tokio::spawn(outdated::run(cluster.clone(), stop.clone()));
                 tokio::spawn(cluster.shared.hashes.clone().run(stop.clone()));
                 tokio::spawn(comparison::leader::run(cluster.clone(), stop.clone()));
                 tokio::spawn(comparison::member::run(cluster.clone(), stop.clone()));
                 tokio::spawn(hanging_log::run(cluster.clone(), stop.clone()));
             }
-            if !cluster.is_agent() {
+            if cluster.is_server() {
                 tokio::spawn(size_monitor::run(cluster.clone(), stop.clone()));
             }
             tokio::spawn(reconcile::run(cluster.clone(), autopilot, stop.clone()));

@@ -77,7 +77,8 @@ impl Registry {
         for name in nodes {
             excerpt.nodes.extend(self.node(name).cloned());
             let shown = |row: &DecisionRow| row.registered.as_ref().and(self.instances.get(&row.key())).cloned();
-            excerpt.decisions.extend(self.decisions_on(name).map(|row| (row.clone(), shown(row))));
+            let in_effect = self.decisions_on(name).filter(|row| row.gone.is_none());
+            excerpt.decisions.extend(in_effect.map(|row| (row.clone(), shown(row))));
         }
         excerpt.coordinates.extend(self.coordinates.rows.get(&own.folded()).cloned());
         let readers = readers.filter_map(|check| self.acl_token(check.reader()));

@@ -16,6 +16,9 @@ use crate::state::Registry;
 use crate::table::{ConfigRow, Content, HistoryRow, HistoryTable, ROW_OVERHEAD, Version};
 use crate::topic::{ChangedTopics, Topic};
 
+/// How long the deletion of a short-lived key can be undone.
+const SHORT_LIVED_KEPT: Duration = Duration::from_secs(3600);
+
 /// The present row of a subject.
 pub(crate) struct Live {
     content: Content,
@@ -35,10 +38,16 @@ impl Registry {
         self.history_up_to(subject, self.live(subject).as_ref()).versions
     }
 
+    /// The purges of a subject, oldest first. The value of each lists the purged versions.
+    pub fn purges(&self, subject: &Subject) -> impl Iterator<Item = Arc<Version>> + use<> {
+        self.history.row(&subject.of_purges()).versions.into_iter().filter(|purge| purge.content.is_some())
+    }
+
     /// The subjects with recorded versions whose names begin with that of `prefix`.
     pub fn history_under<'a>(&'a self, prefix: &'a Subject) -> impl Iterator<Item = &'a Subject> {
         let from = self.history.rows().range(prefix.clone()..).map(|(subject, _)| subject);
         from.take_while(move |subject| subject.starts_with(prefix))
+            .filter(|subject| matches!(subject, Subject::Key(_)) || subject.entry().is_some())
     }
 
     /// The number of subjects that still have their value from before a deletion.
@@ -91,7 +100,23 @@ impl Registry {
                 }
                 subjects.into_iter().map(with_row).collect()
             }
-            _ => Vec::new(),
+            Command::Register(..)
+            | Command::DeregisterNode { .. }
+            | Command::DeregisterInstance { .. }
+            | Command::DeregisterCheck { .. }
+            | Command::UpdateCheck { .. }
+            | Command::Connect(..)
+            | Command::SessionCreate(..)
+            | Command::SessionDestroy { .. }
+            | Command::Acl(..)
+            | Command::Query(..)
+            | Command::Restore(..)
+            | Command::Autopilot(..)
+            | Command::SetCoordinates(..)
+            | Command::Decide(..)
+            | Command::KeepAddresses(..)
+            | Command::Replicate(..)
+            | Command::Noted(..) => Vec::new(),
         }
     }
 
@@ -100,15 +125,31 @@ impl Registry {
         match note {
             Note::Record(author) => return self.record(before, &author),
             Note::Trim { now, limits } => self.trim(now, limits),
-            Note::Purge { subject, is_prefix: false } => self.keep_versions(&subject, 1),
-            Note::Purge { subject, is_prefix: true } => {
-                for subject in self.history_under(&subject).cloned().collect::<Vec<_>>() {
-                    self.keep_versions(&subject, 1);
-                }
+            Note::Purge { subject, is_prefix } => self.purge(subject, is_prefix, &[], None),
+            Note::PurgeBy { subject, is_prefix, versions, author } => {
+                self.purge(subject, is_prefix, &versions, Some(&author));
             }
         }
         self.history.fit();
         touched.add(Topic::History);
+    }
+
+    fn purge(&mut self, subject: Subject, is_prefix: bool, only: &[Index], author: Option<&Arc<Author>>) {
+        let subjects = if is_prefix { self.history_under(&subject).cloned().collect() } else { vec![subject] };
+        for subject in subjects {
+            let mut row = self.history_up_to(&subject, self.live(&subject).as_ref());
+            let old = ..row.versions.len().saturating_sub(1);
+            let purged = row.versions.extract_if(old, |version| only.is_empty() || only.contains(&version.index));
+            let purged: Vec<String> = purged.map(|version| version.index.to_string()).collect();
+            self.keep(&subject, row);
+            if author.is_some() && !purged.is_empty() {
+                let mut purges = self.history.row(&subject.of_purges());
+                let content = Some(Content { value: purged.join(", ").as_bytes().into(), flags: 0 });
+                purges.push(Version { index: self.index, author: author.cloned(), content, deleted: 0 });
+                purges.keep_newest(self.history.limits.versions);
+                self.history.put(&subject.of_purges(), purges);
+            }
+        }
     }
 
     fn record(&mut self, before: Before, author: &Arc<Author>) {
@@ -151,22 +192,24 @@ impl Registry {
         self.history.limits = limits;
         let is_old = |version: &Arc<Version>| version.time().is_some_and(|time| now.saturating_sub(time) > limits.age);
         for subject in self.history.rows().clone().keys() {
-            let versions = self.versions(subject);
+            let mut row = self.history_up_to(subject, self.live(subject).as_ref());
+            let is_forgotten = row.early_end(subject).is_some_and(|end| now.saturating_sub(end) > SHORT_LIVED_KEPT);
+            let versions = &row.versions;
             // The newest old version has replaced all before it. An unrecorded write is as old as the one before it.
             let expired = match versions.iter().rposition(is_old) {
+                _ if is_forgotten => versions.len(),
                 Some(at) if versions[at + 1..].iter().all(|later| later.author.is_none()) => versions.len() - 1,
                 at => at.unwrap_or(0),
             };
             let kept = (versions.len() - expired).min(limits.versions);
             if kept < versions.len() {
-                self.keep_versions(subject, kept);
+                row.keep_newest(kept);
+                self.keep(subject, row);
             }
         }
     }
 
-    fn keep_versions(&mut self, subject: &Subject, count: usize) {
-        let mut row = self.history_up_to(subject, self.live(subject).as_ref());
-        row.keep_newest(count);
+    fn keep(&mut self, subject: &Subject, mut row: HistoryRow) {
         // Without a time, they would never expire.
         if row.versions.iter().all(|version| version.author.is_none()) {
             row.versions.clear();
@@ -177,7 +220,8 @@ impl Registry {
     /// The recorded versions, followed by a state if an unrecorded write has led to it.
     fn history_up_to(&self, subject: &Subject, live: Option<&Live>) -> HistoryRow {
         let mut row = self.history.row(subject);
-        let (last, content) = (row.versions.last(), live.map(|live| &live.content));
+        let last = row.versions.last();
+        let content = live.map(|live| &live.content);
         if last.and_then(|last| last.content.as_ref()) != content {
             // The index of a deletion is not known, but the next one lies between the versions around it.
             let index = live.map(|live| live.modified).or(last.map(|last| last.index.next())).unwrap_or_default();

@@ -37,6 +37,7 @@ pub mod snapshot;
 mod state;
 mod table;
 mod topic;
+mod topic_index;
 mod txn;
 
 #[cfg(test)]
@@ -44,13 +45,12 @@ mod tests;
 
 pub use checkpoint::CheckpointError;
 pub use command::{
-    ADDRESS_COMMANDS, AclCommand, AclRefusal, Author, AutopilotCommand, AutopilotSettings, COORDINATES_MAX, CaRoot,
-    CaSettings, Command, CommercialSettings, ConnectCommand, DECISION_COMMANDS, DecisionCommand, DecisionVerb,
-    GlobalKey, GlobalRow, Hidden, HistoryLimits, KvCondition, KvVerb, MeshWrite, Missing, NEWEST_COMMANDS, NewTokens,
-    NodeCoordinate, NodeUpdate, Note, Outcome, PIECE_MAX, Piece, PrimaryRow, Prune, QueryBody, QueryCommand,
-    REPLICATION_COMMANDS, RESTORE_MAX, RISING_INDEX_COMMANDS, ROOTS_MAX, Refusal, Registration, Replicate,
-    RestoreCommand, RowVerb, SECRET_COMMANDS, Subject, TxnFault, TxnOp, TxnOutcome, TxnRow, Write, entry_beginning,
-    known_entry,
+    ADDRESS_COMMANDS, AclCommand, AclRefusal, Author, AutopilotCommand, AutopilotSettings, CaRoot, CaSettings, Command,
+    CommercialSettings, ConnectCommand, DECISION_COMMANDS, DecisionCommand, DecisionVerb, GlobalKey, GlobalRow, Hidden,
+    HistoryLimits, KvCondition, KvVerb, MeshWrite, Missing, NEWEST_COMMANDS, NewTokens, NodeCoordinate, NodeUpdate,
+    Note, Outcome, PIECE_MAX, Piece, PrimaryRow, Prune, QueryBody, QueryCommand, REPLICATION_COMMANDS, RESTORE_MAX,
+    RISING_INDEX_COMMANDS, ROOTS_MAX, Refusal, Registration, Replicate, RestoreCommand, RowVerb, SECRET_COMMANDS,
+    Subject, TxnFault, TxnOp, TxnOutcome, TxnRow, Write, entry_beginning, known_entry,
 };
 pub use config_entry::CHAIN_KINDS;
 pub use excerpt::Excerpt;

@@ -13,6 +13,17 @@ use crate::state::{Change, Registry};
 use crate::topic::Topic;
 
 impl Registry {
+    /// The only node whose id begins with `prefix`. As in Consul, it consists of whole bytes.
+    #[must_use]
+    pub fn node_by_id(&self, prefix: &str) -> Option<&Arc<Node>> {
+        let prefix = prefix.to_ascii_lowercase();
+        let digits = prefix.bytes().filter(u8::is_ascii_hexdigit).count();
+        let from = self.node_ids.range((prefix.as_str().into(), NodeName::none())..);
+        let mut found = from.take_while(|(id, _)| id.starts_with(&prefix));
+        let (_, name) = found.next().filter(|_| digits > 0 && digits % 2 == 0 && found.next().is_none())?;
+        self.nodes.get(name)
+    }
+
     /// Returns whether a node may be written under its name.
     pub(crate) fn fits_node(&self, key: &NodeName, node: &Node, update: NodeUpdate) -> Result<(), Refusal> {
         let known = self.nodes.get(key);
@@ -22,7 +33,10 @@ impl Registry {
             NodeUpdate::Put => {}
         }
         let reserved = |name: &NodeName, by: &Node| {
-            let (id, name, holder, address) = (node.id.clone(), name.clone(), by.id.clone(), by.address.clone());
+            let id = node.id.clone();
+            let name = name.clone();
+            let holder = by.id.clone();
+            let address = by.address.clone();
             Err(Refusal::NameReserved { id, name, holder, address })
         };
         if let Some(known) = known

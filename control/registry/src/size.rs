@@ -118,7 +118,24 @@ impl Registry {
                 | AclCommand::BindingRulePut { write: Write::Create, .. }
                 | AclCommand::WithSecrets { write: NewTokens::Create(_), .. },
             ) => true,
-            _ => false,
+            Command::DeregisterNode { .. }
+            | Command::DeregisterInstance { .. }
+            | Command::DeregisterCheck { .. }
+            | Command::UpdateCheck { .. }
+            | Command::KvDelete { .. }
+            | Command::KvDeletePrefix { .. }
+            | Command::ConfigDelete { .. }
+            | Command::Connect(..)
+            | Command::SessionDestroy { .. }
+            | Command::Acl(..)
+            | Command::Query(..)
+            | Command::Restore(..)
+            | Command::Autopilot(..)
+            | Command::SetCoordinates(..)
+            | Command::Decide(..)
+            | Command::KeepAddresses(MeshWrite::Decide(_))
+            | Command::Replicate(..)
+            | Command::Noted(..) => false,
         }
     }
 

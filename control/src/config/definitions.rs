@@ -125,7 +125,10 @@ fn service_row(mut request: ServiceRequest, token: Option<Text>, node: &NodeName
 }
 
 /// A check that does not belong to a service.
-fn node_check(request: CheckRequest, node: &NodeName) -> Result<NewCheck, String> {
+fn node_check(mut request: CheckRequest, node: &NodeName) -> Result<NewCheck, String> {
+    if request.name.is_empty() {
+        request.name.clone_from(&request.id);
+    }
     let instance = match request.service_id.as_str() {
         "" => InstanceId::none(),
         text => InstanceId::parse(text).map_err(|error| format!("service_id: {error}"))?,

@@ -120,6 +120,7 @@ pub(super) fn resolve(flags: &AgentFlags, sources: Sources, host: &Host) -> Resu
             }
         },
         history: super::history::limits(&file.history)?,
+        audits_heartbeats: file.audit_log.heartbeats.unwrap_or(false),
         audit_log: super::history::audit_log(&file.audit_log, &mut warnings),
         snapshots: super::history::schedule(&file.snapshots, &mut warnings)?,
         queries: QuerySettings::resolve(&file)?,

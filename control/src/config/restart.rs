@@ -37,7 +37,7 @@ impl Config {
                     || self.acl.token_persistence != later.acl.token_persistence
                     || self.acl.initial_management != later.acl.initial_management,
             ),
-            ("audit_log", self.audit_log != later.audit_log),
+            ("audit_log", self.audit_log != later.audit_log || self.audits_heartbeats != later.audits_heartbeats),
             ("snapshots", self.snapshots != later.snapshots),
             ("tls", self.tls != later.tls),
             ("auto_encrypt", self.auto_encrypt != later.auto_encrypt),

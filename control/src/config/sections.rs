@@ -403,6 +403,8 @@ keys! {
         pub(super) rotate_bytes: Option<u64>,
         /// The number of rotated files to keep; 0 keeps all. Default: `10`.
         pub(super) rotate_max_files: Option<usize>,
+        /// Also log heartbeats, session renewals, coordinates and traffic summaries. Default: `false`.
+        pub(super) heartbeats: Option<bool>,
     }
 }
 

@@ -86,6 +86,8 @@ pub struct Config {
     pub history: HistoryLimits,
     /// The audit log, if it is on.
     pub audit_log: Option<LogFile>,
+    /// Whether the audit log includes heartbeats and traffic summaries.
+    pub audits_heartbeats: bool,
     /// Scheduled snapshots, if they are on.
     pub snapshots: Option<Schedule>,
     /// Limits for clients.

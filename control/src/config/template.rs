@@ -24,10 +24,11 @@ type Row = (String, IpAddr);
 /// Decides about one item; the error names an unknown value.
 type Test<T> = Result<Box<dyn Fn(&T) -> bool>, String>;
 
-/// Replaces each template by its addresses.
+/// Replaces each template by its addresses. In a list with other addresses, a template may match none.
 pub(super) fn expand(text: &str, host: &Host) -> Result<String, String> {
     let mut out = String::with_capacity(text.len());
     let mut rest = text;
+    let mut unmatched = None;
     while let Some((before, after)) = rest.split_once("{{") {
         let Some((template, after)) = after.split_once("}}") else {
             return Err(format!("{text:?} has a template without closing braces"));
@@ -36,13 +37,22 @@ pub(super) fn expand(text: &str, host: &Host) -> Result<String, String> {
         let template = template.trim_matches('-').trim();
         let found = evaluate(template, host).map_err(|reason| format!("in the template {template:?}: {reason}"))?;
         if found.trim().is_empty() {
-            return Err(format!("no address of this host matches the template {template:?}"));
+            let is_whole_word = !out.ends_with(|last: char| !last.is_whitespace())
+                && !after.starts_with(|next: char| !next.is_whitespace());
+            if !is_whole_word {
+                return Err(no_address(template));
+            }
+            unmatched = Some(template);
         }
         out.push_str(&found);
         rest = after;
     }
     out.push_str(rest);
-    Ok(out)
+    unmatched.filter(|_| out.trim().is_empty()).map_or(Ok(out), |template| Err(no_address(template)))
+}
+
+fn no_address(template: &str) -> String {
+    format!("no address of this host matches the template {template:?}")
 }
 
 fn evaluate(template: &str, host: &Host) -> Result<String, String> {

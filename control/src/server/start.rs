@@ -211,6 +211,7 @@ impl Server {
             traffic: Arc::clone(&traffic),
             certificates: certificates.all.clone(),
             audit_log,
+            audits_heartbeats: config.audits_heartbeats,
             acl: acl.clone(),
             identity: identity.clone(),
             telemetry: telemetry.clone(),
@@ -268,7 +269,7 @@ impl Server {
             ));
             tasks.spawn(links.clone().run(stop.clone()));
         }
-        if !cluster.is_agent() {
+        if cluster.is_server() {
             tasks.spawn(replication.clone().run(stop.clone()));
             tasks.spawn(callboard_api::advance_releases(api.clone()));
             tasks.spawn(trim_history(cluster.clone(), history_limits, stop.clone()));
@@ -312,9 +313,9 @@ impl Server {
         tasks.spawn(acl::follow_leader(acl.clone(), cluster.clone(), stop.clone()));
         tasks.spawn(presence_loss::watch(cluster.clone(), checks.clone(), sessions.clone(), stop.clone()));
         let last_heartbeat =
-            folder.filter(|_| !cluster.is_agent()).map(|folder| folder.join("local-state/last-heartbeat"));
+            folder.filter(|_| cluster.is_server()).map(|folder| folder.join("local-state/last-heartbeat"));
         tasks.spawn(watch_with(checks, last_heartbeat, certificates.for_checks(), stop.clone()));
-        if !cluster.observes() {
+        if !cluster.is_client_agent() {
             tasks.spawn(change_log::follow(changes, cluster.clone(), events.clone(), stop.clone()));
         }
         tasks.spawn(event::listen(events, stop.clone()));

@@ -143,7 +143,7 @@ async fn requests<S: AsyncRead + AsyncWrite + Send + Unpin + 'static>(xds: Arc<X
         begins.cancel();
         let xds = xds.clone();
         async move {
-            let response = match xds.cluster.observes() {
+            let response = match xds.cluster.is_client_agent() {
                 true => crate::relay::relay(&xds, request).await,
                 false => answer(xds, request).await,
             };

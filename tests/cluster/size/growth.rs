@@ -70,3 +70,9 @@ fn a_traffic_report_is_bounded_and_keeps_what_fails() {
     let selected = node.http.get("/v1/traffic?service=s99-99").ok().json();
     assert_eq!((&selected["Incomplete"], &selected["Edges"][0]["Caller"]), (&json!(false), &json!("c99")));
 }
+
+#[test]
+#[ignore = "slow: cargo verify"]
+fn a_job_does_not_cost_the_decisions_about_earlier_jobs() {
+    assert_cost_stays(Change::DrainedJob, 900);
+}

@@ -1,6 +1,7 @@
 // @ts-check
 // Requests to the public HTTP API, with the token of this tab. Nothing else in the console calls `fetch`.
 
+import { notify } from "../parts/notice.js";
 import { signal } from "./ui.js";
 
 /** The address of the server, ends in a slash. The console is at `ui/assets/VERSION/` below it. */
@@ -138,7 +139,10 @@ export async function get(path, signal) {
  */
 export async function write(path, body, method = "PUT") {
   if (readOnly.peek()) throw new Error("The console is in read-only mode.");
-  const text = await (await send(method, path, { body })).text();
+  const response = await send(method, path, { body });
+  const ignored = response.headers.get("X-Callboard-Ignored");
+  if (ignored?.includes("Rules.")) notify(`These parts of the policy are unknown, and grant nothing: ${ignored}`);
+  const text = await response.text();
   try {
     return JSON.parse(text);
   } catch {

@@ -96,7 +96,8 @@ export function merge(base, mine, theirs) {
   const old = split(base);
   const ours = hunks(old, split(mine));
   const others = hunks(old, split(theirs));
-  const is = (/** @type {Hunk} */ a, /** @type {Hunk} */ b) => a.from === b.from && a.to === b.to && a.lines.join("\n") === b.lines.join("\n");
+  const is = (/** @type {Hunk} */ a, /** @type {Hunk} */ b) =>
+    a.from === b.from && a.to === b.to && a.lines.join("\n") === b.lines.join("\n");
   const added = others.filter((hunk) => !ours.some((own) => is(own, hunk)));
   if (added.some((hunk) => ours.some((own) => hunk.from <= own.to && own.from <= hunk.to))) return null;
   const all = [...ours, ...added].sort((a, b) => b.from - a.from);

@@ -34,11 +34,15 @@ export function matches(terms, { text, tags = [], status = [], nodes = [], meta 
   return terms.every(({ field, key, value, not }) => {
     if (field === "meta" && !meta) return true;
     const found =
-      field === "tag" ? tags.some((tag) => tag.toLowerCase() === value)
-      : field === "status" ? has(status, value)
-      : field === "node" ? has(nodes, value)
-      : field === "meta" ? meta?.[key] === value
-      : has(text, value);
+      field === "tag"
+        ? tags.some((tag) => tag.toLowerCase() === value)
+        : field === "status"
+          ? has(status, value)
+          : field === "node"
+            ? has(nodes, value)
+            : field === "meta"
+              ? meta?.[key] === value
+              : has(text, value);
     return found !== not;
   });
 }

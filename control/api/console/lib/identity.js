@@ -7,8 +7,16 @@ import { signal } from "./ui.js";
 
 /** What the table of rights shows: the resource of a rule, and its name for readers. */
 export const RESOURCES = {
-  service: "Services", node: "Nodes", key: "Keys", session: "Sessions", event: "Events", query: "Prepared queries",
-  intention: "Intentions", agent: "Agents", operator: "Cluster", acl: "Access control",
+  service: "Services",
+  node: "Nodes",
+  key: "Keys",
+  session: "Sessions",
+  event: "Events",
+  query: "Prepared queries",
+  intention: "Intentions",
+  agent: "Agents",
+  operator: "Cluster",
+  acl: "Access control",
 };
 
 /**

@@ -12,7 +12,13 @@ import { link, segment } from "./router.js";
  * @param {string} key
  */
 export function page(key) {
-  const rest = key === "" ? "" : key.split("/").map((part, at, all) => (part === "" && at === all.length - 1 ? "" : segment(part))).join("/");
+  const rest =
+    key === ""
+      ? ""
+      : key
+          .split("/")
+          .map((part, at, all) => (part === "" && at === all.length - 1 ? "" : segment(part)))
+          .join("/");
   return link`kv/` + rest + (key === "" || key.endsWith("/") ? "" : "/edit");
 }
 
@@ -99,7 +105,10 @@ export function hex(data, linesMax = 512) {
   const lines = [];
   for (let at = 0; at < data.length && lines.length < linesMax; at += 16) {
     const part = [...data.subarray(at, at + 16)];
-    const numbers = part.map((byte) => byte.toString(16).padStart(2, "0")).join(" ").padEnd(47);
+    const numbers = part
+      .map((byte) => byte.toString(16).padStart(2, "0"))
+      .join(" ")
+      .padEnd(47);
     const signs = part.map((byte) => (byte > 31 && byte < 127 ? String.fromCharCode(byte) : ".")).join("");
     lines.push(`${at.toString(16).padStart(8, "0")}  ${numbers}  ${signs}`);
   }
@@ -131,7 +140,10 @@ export async function put(key, value, { flags, index }) {
 
 /** @param {Entry[]} entries */
 export function toExport(entries) {
-  return encode(entries.map(({ Key, Flags, Value }) => ({ key: Key, flags: Flags, value: Value ?? "" })), "\t");
+  return encode(
+    entries.map(({ Key, Flags, Value }) => ({ key: Key, flags: Flags, value: Value ?? "" })),
+    "\t",
+  );
 }
 
 /**
@@ -145,7 +157,8 @@ export function fromExport(content) {
   return rows.map((row, at) => {
     const { key, flags = 0, value = "" } = row ?? {};
     if (typeof key !== "string" || !key) throw new Error(`Entry ${at + 1} has no key.`);
-    if (typeof value !== "string" || !["number", "bigint"].includes(typeof flags)) throw new Error(`The entry ${key} has no value in base64, or no number as flags.`);
+    if (typeof value !== "string" || !["number", "bigint"].includes(typeof flags))
+      throw new Error(`The entry ${key} has no value in base64, or no number as flags.`);
     try {
       atob(value);
     } catch {
@@ -168,7 +181,8 @@ export async function putAll(rows, progress) {
   let done = 0;
   while (done < rows.length) {
     let [end, size] = [done, 0];
-    while (end < rows.length && end - done < OPERATIONS_MAX && (end === done || size + rows[end].value.length < BYTES_MAX)) size += rows[end++].value.length;
+    while (end < rows.length && end - done < OPERATIONS_MAX && (end === done || size + rows[end].value.length < BYTES_MAX))
+      size += rows[end++].value.length;
     const operations = rows.slice(done, end).map(({ key, flags, value, index }) => ({
       KV: { Verb: "cas", Key: key, Value: value, Flags: flags, Index: index },
     }));

@@ -272,7 +272,7 @@ async function listen(stop) {
     return;
   }
   const lines = response.body.pipeThrough(new TextDecoderStream()).getReader();
-  for (let rest = ""; ; ) {
+  for (let rest = ""; ;) {
     const { done, value } = await lines.read();
     if (done) return;
     const parts = (rest + value).split("\n");
@@ -359,7 +359,13 @@ export async function identify() {
   const { datacenter } = self.peek();
   try {
     const { Config, DebugConfig } = await getOwn("/v1/agent/self");
-    self.value = { node: remote.peek() ? "" : Config.NodeName, datacenter, version: Config.Version, server: Config.Server, acl: DebugConfig.ACLsEnabled };
+    self.value = {
+      node: remote.peek() ? "" : Config.NodeName,
+      datacenter,
+      version: Config.Version,
+      server: Config.Server,
+      acl: DebugConfig.ACLsEnabled,
+    };
   } catch (error) {
     if (!(error instanceof Refused)) throw error;
     self.value = { ...self.peek(), acl: true };

@@ -97,7 +97,10 @@ export function match(pattern, path) {
   const params = {};
   for (const [at, part] of wanted.entries()) {
     if (part.startsWith("*")) {
-      params[part.slice(1)] = parts.slice(at).map((text) => unescape(decode(text))).join("/");
+      params[part.slice(1)] = parts
+        .slice(at)
+        .map((text) => unescape(decode(text)))
+        .join("/");
       return params;
     }
     if (parts[at] === undefined) return null;

@@ -81,7 +81,8 @@ const CLOSING = /** @type {Record<string, string>} */ ({ "{": "}", "[": "]", "("
 function checkHcl(value) {
   /** @type {{ sign: string, line: number }[]} */
   const open = [];
-  const tokens = /<<[-~]?(\w+)[^\n]*\n[\s\S]*?\n\s*\1(?!\w)|#[^\n]*|\/\/[^\n]*|\/\*[\s\S]*?\*\/|"(?:[^"\\\n]|\\.)*"|["{}[\]()]|<<[-~]?\w|\/\*|\n/g;
+  const tokens =
+    /<<[-~]?(\w+)[^\n]*\n[\s\S]*?\n\s*\1(?!\w)|#[^\n]*|\/\/[^\n]*|\/\*[\s\S]*?\*\/|"(?:[^"\\\n]|\\.)*"|["{}[\]()]|<<[-~]?\w|\/\*|\n/g;
   let line = 1;
   for (const [token] of value.matchAll(tokens)) {
     if (token in CLOSING) open.push({ sign: token, line });

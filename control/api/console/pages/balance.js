@@ -46,7 +46,10 @@ export default function Balance({ params: { service = "" } }) {
     const [value, set] = useQuery(field);
     return { field, label, hint, value, set };
   });
-  const query = fields.filter(({ value }) => value).map(({ field, value }) => `&${field}=${encodeURIComponent(value)}`).join("");
+  const query = fields
+    .filter(({ value }) => value)
+    .map(({ field, value }) => `&${field}=${encodeURIComponent(value)}`)
+    .join("");
   const path = name ? `${url`/v1/resolve/${name}`}?stale${query}` : null;
   const now = useData(path, TOPICS);
   const after = useData(path && without ? path + url`&without=${without}` : null, TOPICS);
@@ -82,11 +85,13 @@ export default function Balance({ params: { service = "" } }) {
         <p class="soft">The expected share follows from the rules and the health in the registry. The measured one is what callers report of all their calls. No call is made.</p>
         ${traffic.error && html`<p class="problem">Nothing is measured now. ${traffic.error.message}</p>`}
       </section>
-      ${name
-        ? html`<${Show} data=${now} what=${`the service ${name}`}>
+      ${
+        name
+          ? html`<${Show} data=${now} what=${`the service ${name}`}>
             ${(/** @type {Explanation} */ explanation) => html`<${Result} now=${explanation} traffic=${traffic.error ? undefined : traffic.value} after=${without ? after.value : undefined} without=${without} leave=${setWithout} />`}
           <//>`
-        : html`<${Empty} icon="balance" title="Choose a service">Shows the share of each instance, where a key goes, and where it goes after an instance has left.<//>`}
+          : html`<${Empty} icon="balance" title="Choose a service">Shows the share of each instance, where a key goes, and where it goes after an instance has left.<//>`
+      }
     </div>`;
 }
 
@@ -122,15 +127,18 @@ function Result({ now, traffic, after, without, leave }) {
               <th scope="row"><a href=${link`services/${Service}/instances/${Node}/${ID}`}>${ID}</a><div class="mono soft">${Address}</div></th>
               <td><${Bar} share=${Share} /></td>
               ${without && html`<td>${ID === without ? html`<span class="soft">Gone</span>` : after && html`<${Bar} share=${later.get(identity(instance)) ?? 0} />`}</td>`}
-              ${total > 0 &&
-              (calls
-                ? html`<td><${Bar} share=${calls.Rate / total} /><div class="soft">${figure(calls.Rate)} calls/s</div></td><td><${Errors} share=${calls.ErrorShare} /></td>`
-                : html`<td colspan="2" class="soft">${Service === now.Service ? "None reported" : html`<a href=${link`balance/${Service}`}>See ${Service}</a>`}</td>`)}
+              ${
+                total > 0 &&
+                (calls
+                  ? html`<td><${Bar} share=${calls.Rate / total} /><div class="soft">${figure(calls.Rate)} calls/s</div></td><td><${Errors} share=${calls.ErrorShare} /></td>`
+                  : html`<td colspan="2" class="soft">${Service === now.Service ? "None reported" : html`<a href=${link`balance/${Service}`}>See ${Service}</a>`}</td>`)
+              }
               <td><${StatusBadge} status=${Status} /></td><td class="wide">${Zone}</td><td class="wide">${Weight}</td>
               <td class="why">
                 ${Reason}
                 ${calls?.Ejections.map(
-                  ({ Caller, Cause, Processes }) => html`<p><${StatusBadge} status="warning">Ejected<//> by ${count(Processes, "process", "processes")} of ${Caller}: ${CAUSES[Cause] ?? Cause}</p>`,
+                  ({ Caller, Cause, Processes }) =>
+                    html`<p><${StatusBadge} status="warning">Ejected<//> by ${count(Processes, "process", "processes")} of ${Caller}: ${CAUSES[Cause] ?? Cause}</p>`,
                 )}
               </td>
               <td>

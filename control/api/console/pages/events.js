@@ -41,7 +41,8 @@ function Changes() {
       <fieldset class="choice">
         <legend>Kind</legend>
         ${Object.entries(KINDS).map(
-          ([key, label]) => html`<label key=${key}><input type="radio" name="kind" checked=${key === kind} onChange=${() => setKind(key)} /><span>${label}</span></label>`,
+          ([key, label]) =>
+            html`<label key=${key}><input type="radio" name="kind" checked=${key === kind} onChange=${() => setKind(key)} /><span>${label}</span></label>`,
         )}
       </fieldset>
     </div>
@@ -108,7 +109,11 @@ function Fired() {
               <thead><tr><th scope="col">Name</th><th scope="col">Payload</th><th scope="col">Only for</th><th scope="col">ID</th></tr></thead>
               <tbody>
                 ${[...events].reverse().map(({ ID, Name, Payload, NodeFilter, ServiceFilter, TagFilter }) => {
-                  const only = [NodeFilter && `nodes ${NodeFilter}`, ServiceFilter && `services ${ServiceFilter}`, TagFilter && `tags ${TagFilter}`].filter(Boolean);
+                  const only = [
+                    NodeFilter && `nodes ${NodeFilter}`,
+                    ServiceFilter && `services ${ServiceFilter}`,
+                    TagFilter && `tags ${TagFilter}`,
+                  ].filter(Boolean);
                   return html`<tr key=${ID}>
                     <th scope="row">${Name}</th><td class="mono text">${text(Payload) ?? `${bytes(Payload).length} bytes`}</td><td>${only.join(", ") || "All nodes"}</td><td class="mono">${ID}</td>
                   </tr>`;

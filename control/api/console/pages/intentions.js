@@ -22,14 +22,21 @@ const TOPICS = [["config", "service-intentions"]];
 
 /** @param {string} name */
 const shown = (name) => (name === "*" ? "All services" : name);
-const exact = (/** @type {string} */ source, /** @type {string} */ destination) => url`/v1/connect/intentions/exact?source=${source}&destination=${destination}`;
+const exact = (/** @type {string} */ source, /** @type {string} */ destination) =>
+  url`/v1/connect/intentions/exact?source=${source}&destination=${destination}`;
 
 export default function Intentions() {
   const data = useData("/v1/connect/intentions", TOPICS);
   const [search, setSearch] = useQuery("q");
-  const by = (/** @type {"SourceName" | "DestinationName"} */ field) => (/** @type {Intention} */ a, /** @type {Intention} */ b) => byName(a[field], b[field]);
+  const by = (/** @type {"SourceName" | "DestinationName"} */ field) => (/** @type {Intention} */ a, /** @type {Intention} */ b) =>
+    byName(a[field], b[field]);
   const columns = [
-    { key: "source", label: "Caller", cell: (/** @type {Intention} */ { SourceName }) => html`<strong>${shown(SourceName)}</strong>`, order: by("SourceName") },
+    {
+      key: "source",
+      label: "Caller",
+      cell: (/** @type {Intention} */ { SourceName }) => html`<strong>${shown(SourceName)}</strong>`,
+      order: by("SourceName"),
+    },
     {
       key: "action",
       label: "May call",
@@ -40,11 +47,23 @@ export default function Intentions() {
     {
       key: "destination",
       label: "Service",
-      cell: (/** @type {Intention} */ { DestinationName: name }) => (name === "*" ? shown(name) : html`<a href=${link`services/${name}`}>${name}</a>`),
+      cell: (/** @type {Intention} */ { DestinationName: name }) =>
+        name === "*" ? shown(name) : html`<a href=${link`services/${name}`}>${name}</a>`,
       order: by("DestinationName"),
     },
-    { key: "about", label: "Description", kind: /** @type {const} */ ("medium"), cell: (/** @type {Intention} */ { Description }) => Description },
-    { key: "actions", label: "Actions", width: "10rem", cell: (/** @type {Intention} */ intention) => html`<div class="actions nowrap"><${Change} intention=${intention} /><${Remove} intention=${intention} /></div>` },
+    {
+      key: "about",
+      label: "Description",
+      kind: /** @type {const} */ ("medium"),
+      cell: (/** @type {Intention} */ { Description }) => Description,
+    },
+    {
+      key: "actions",
+      label: "Actions",
+      width: "10rem",
+      cell: (/** @type {Intention} */ intention) =>
+        html`<div class="actions nowrap"><${Change} intention=${intention} /><${Remove} intention=${intention} /></div>`,
+    },
   ];
   return html`<${Heading} title="Intentions"><${Create} /><//>
     <div class="stack">
@@ -56,7 +75,8 @@ export default function Intentions() {
               <${Code} label="Command line" text="callboard intention create -deny '*' db" />
             <//><//>`;
           }
-          const fits = (/** @type {Intention} */ { SourceName, DestinationName, Description = "" }) => `${SourceName} ${DestinationName} ${Description}`.toLowerCase().includes(search.toLowerCase());
+          const fits = (/** @type {Intention} */ { SourceName, DestinationName, Description = "" }) =>
+            `${SourceName} ${DestinationName} ${Description}`.toLowerCase().includes(search.toLowerCase());
           const found = intentions.filter(fits);
           return html`<div>
             <div class="tools">

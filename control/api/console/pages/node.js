@@ -22,10 +22,27 @@ import { nodeStatus } from "./nodes.js";
 /** @type {import("../parts/table.js").Column<Row>[]} */
 const COLUMNS = [
   { key: "id", label: "Instance", cell: ({ ID }) => ID, order: (a, b) => byName(a.ID, b.ID) },
-  { key: "status", label: "Status", width: "9rem", cell: ({ status }) => html`<${StatusBadge} status=${status} />`, order: (a, b) => rank(b.status) - rank(a.status) || byName(a.ID, b.ID) },
-  { key: "service", label: "Service", kind: "medium", cell: ({ Service }) => html`<a href=${link`services/${Service}`}>${Service}</a>`, order: (a, b) => byName(a.Service, b.Service) },
+  {
+    key: "status",
+    label: "Status",
+    width: "9rem",
+    cell: ({ status }) => html`<${StatusBadge} status=${status} />`,
+    order: (a, b) => rank(b.status) - rank(a.status) || byName(a.ID, b.ID),
+  },
+  {
+    key: "service",
+    label: "Service",
+    kind: "medium",
+    cell: ({ Service }) => html`<a href=${link`services/${Service}`}>${Service}</a>`,
+    order: (a, b) => byName(a.Service, b.Service),
+  },
   { key: "address", label: "Address", cell: ({ at }) => html`<span class="mono">${at}</span>`, order: (a, b) => byName(a.at, b.at) },
-  { key: "tags", label: "Tags", kind: "wide", cell: ({ Tags }) => (Tags ?? []).map((tag) => html`<span key=${tag} class="tag">${tag}</span>`) },
+  {
+    key: "tags",
+    label: "Tags",
+    kind: "wide",
+    cell: ({ Tags }) => (Tags ?? []).map((tag) => html`<span key=${tag} class="tag">${tag}</span>`),
+  },
 ];
 
 /** @param {{ params: { name: string, tab: string } }} props */
@@ -54,7 +71,8 @@ function Details({ node, tab }) {
     at: instance.SocketPath || address(instance.Address || node.Address, instance.Port),
     status: worst([...own, ...node.Checks.filter(({ ServiceID }) => ServiceID === instance.ID)]),
   }));
-  const of = (/** @type {Check} */ { ServiceID, ServiceName }) => (ServiceID ? html`<a href=${link`services/${ServiceName}/instances/${node.Node}/${ServiceID}`}>${ServiceID}</a>` : "the node");
+  const of = (/** @type {Check} */ { ServiceID, ServiceName }) =>
+    ServiceID ? html`<a href=${link`services/${ServiceName}/instances/${node.Node}/${ServiceID}`}>${ServiceID}</a>` : "the node";
   const tabs = [
     {
       key: "service-instances",
@@ -64,7 +82,11 @@ function Details({ node, tab }) {
           ? html`<${Table} label="Instances on ${node.Node}" rows=${rows} columns=${COLUMNS} rowKey=${(/** @type {Row} */ { ID }) => ID} href=${(/** @type {Row} */ { Service, ID }) => link`services/${Service}/instances/${node.Node}/${ID}`} sort="status" />`
           : html`<${IfReadable} what="instances" needs=${["service"]}><${Empty} icon="services" title="No instances">Nothing is registered on this node.<//><//>`,
     },
-    { key: "health-checks", label: html`Checks <span class="soft">${node.Checks.length}</span>`, show: () => html`<${Checks} checks=${node.Checks} instance=${of} />` },
+    {
+      key: "health-checks",
+      label: html`Checks <span class="soft">${node.Checks.length}</span>`,
+      show: () => html`<${Checks} checks=${node.Checks} instance=${of} />`,
+    },
     {
       key: "metadata",
       label: "Metadata",
@@ -89,12 +111,14 @@ function Actions({ node }) {
     go(link`nodes`);
   };
   return html`
-    ${node.Checks.some((check) => !check.ServiceID && isMaintenance(check))
-      ? html`<${Action} label="End maintenance" title="End maintenance of ${name}?" run=${() => endMaintenance(name, "")} done="Maintenance has ended.">Callers and DNS use its ${instances} again if their checks pass.<//>`
-      : html`<${Action} label="Maintenance" confirm="Start maintenance" title="Take ${name} out of use?" run=${() => startMaintenance(name, "", reason)} done="${name} is in maintenance.">
+    ${
+      node.Checks.some((check) => !check.ServiceID && isMaintenance(check))
+        ? html`<${Action} label="End maintenance" title="End maintenance of ${name}?" run=${() => endMaintenance(name, "")} done="Maintenance has ended.">Callers and DNS use its ${instances} again if their checks pass.<//>`
+        : html`<${Action} label="Maintenance" confirm="Start maintenance" title="Take ${name} out of use?" run=${() => startMaintenance(name, "", reason)} done="${name} is in maintenance.">
           <p>Callers and DNS stop using all ${instances} on the node. They stay registered.</p>
           <label class="field"><span>Reason</span><input value=${reason} autofocus onInput=${(/** @type {{ currentTarget: HTMLInputElement }} */ event) => setReason(event.currentTarget.value)} /></label>
-        <//>`}
+        <//>`
+    }
     <${Action}
       label="Remove"
       confirm="Remove the node"

@@ -27,9 +27,12 @@ export default function Overview() {
   return html`<${Heading} title="Overview" />
     <div class="stack">
       <${Show} data=${totals} what="the catalog">${(/** @type {Totals} */ all) => all.Services.length > 0 && html`<${Figures} all=${all} traffic=${traffic} />`}<//>
-      ${isNew
-        ? html`<${FirstService} />`
-        : (totals.value || judged.value?.Problems.length > 0) && html`<div class="overview-columns"><${Attention} judged=${judged} calls=${traffic?.Problems} /><${Recent} /></div>`}
+      ${
+        isNew
+          ? html`<${FirstService} />`
+          : (totals.value || judged.value?.Problems.length > 0) &&
+            html`<div class="overview-columns"><${Attention} judged=${judged} calls=${traffic?.Problems} /><${Recent} /></div>`
+      }
       <${Unmeasured} error=${error} />
     </div>`;
 }
@@ -52,10 +55,21 @@ function SuccessFigure({ traffic }) {
 
 /** @param {{ all: Totals, traffic?: Traffic }} props */
 function Figures({ all: { Services, Nodes, Checks }, traffic }) {
-  const byService = Services.map((row) => ({ ...row, Critical: Number(row.Critical > 0), Warning: Number(!row.Critical && row.Warning > 0), Passing: Number(!row.Critical && !row.Warning) }));
+  const byService = Services.map((row) => ({
+    ...row,
+    Critical: Number(row.Critical > 0),
+    Warning: Number(!row.Critical && row.Warning > 0),
+    Passing: Number(!row.Critical && !row.Warning),
+  }));
   const figures = [
     { label: "Services", of: "service", href: link`services`, total: Services.length, counts: sum(byService) },
-    { label: "Instances", of: "instance", href: link`services`, total: Services.reduce((total, { Total }) => total + Total, 0), counts: sum(Services) },
+    {
+      label: "Instances",
+      of: "instance",
+      href: link`services`,
+      total: Services.reduce((total, { Total }) => total + Total, 0),
+      counts: sum(Services),
+    },
     { label: "Nodes", of: "node", href: link`nodes`, total: Nodes[0]?.Total ?? 0, counts: sum(Nodes) },
     { label: "Checks", of: "check", href: link`nodes`, total: Checks.reduce((total, { Total }) => total + Total, 0), counts: sum(Checks) },
   ];
@@ -77,9 +91,11 @@ function Attention({ judged, calls }) {
     <h2>Needs attention</h2>
     <${Show} data=${judged} what="the problems">
       ${(/** @type {{ Problems: Urgent[], Hidden: { What: string }[] }} */ { Problems, Hidden }) => html`
-        ${Problems.length === 0
-          ? html`<p class="calm"><${StatusBadge} status="passing">No problems${Hidden.length > 0 && " as far as visible"}<//></p>`
-          : html`<ul class="urgent">${Problems.slice(0, URGENT_MAX).map((urgent) => html`<${UrgentRow} urgent=${urgent} calls=${calls} />`)}</ul>`}
+        ${
+          Problems.length === 0
+            ? html`<p class="calm"><${StatusBadge} status="passing">No problems${Hidden.length > 0 && " as far as visible"}<//></p>`
+            : html`<ul class="urgent">${Problems.slice(0, URGENT_MAX).map((urgent) => html`<${UrgentRow} urgent=${urgent} calls=${calls} />`)}</ul>`
+        }
         ${Problems.length > URGENT_MAX && html`<p class="note">${Problems.length - URGENT_MAX} more: <a href="${link`services`}?filter=status:critical">critical services</a></p>`}
         ${Hidden.length > 0 && html`<p class="note">Not visible with this token: ${Hidden.map(({ What }) => What).join(", ")}</p>`}`}
     <//>
@@ -110,22 +126,26 @@ function Recent() {
   const changes = [...(data.value ?? [])].reverse();
   return html`<section class="card">
     <h2>Last changes</h2>
-    ${changes.length
-      ? html`<ul class="changes">${changes.map((change) => html`<li key=${change.ID}><time class="soft" datetime=${change.Time}>${time(change.Time)}</time><${Line} change=${change} /></li>`)}</ul>`
-      : html`<p class="soft">None since this server started.</p>`}
+    ${
+      changes.length
+        ? html`<ul class="changes">${changes.map((change) => html`<li key=${change.ID}><time class="soft" datetime=${change.Time}>${time(change.Time)}</time><${Line} change=${change} /></li>`)}</ul>`
+        : html`<p class="soft">None since this server started.</p>`
+    }
   </section>`;
 }
 
 /** @param {{ change: Change }} props */
 function Line({ change: { Kind, Action, Node, Service, ServiceID, Name, CheckID = "" } }) {
-  const instance = Service && ServiceID && Node ? html`<a href=${link`services/${Service}/instances/${Node}/${ServiceID}`}>${ServiceID}</a>` : null;
+  const instance =
+    Service && ServiceID && Node ? html`<a href=${link`services/${Service}/instances/${Node}/${ServiceID}`}>${ServiceID}</a>` : null;
   const node = Node ? html`<a href=${link`nodes/${Node}`}>${Node}</a>` : "a node";
   if (Kind === "check" && isMaintenance({ CheckID })) {
     return html`<span><${StatusBadge} status="maintenance">Maintenance<//> of ${instance ?? node} ${Action === "removed" ? "ended" : "started"}</span>`;
   }
   if (Kind === "check") return html`<span><${StatusBadge} status=${Action} /> ${Name} of ${instance ?? node}</span>`;
   if (Kind === "instance") return html`<span><${Icon} name="services" /> ${instance} ${Action}</span>`;
-  if (Kind === "service") return html`<span><${Icon} name="services" /> <a href=${link`services/${Service ?? ""}`}>${Service}</a> ${Action}</span>`;
+  if (Kind === "service")
+    return html`<span><${Icon} name="services" /> <a href=${link`services/${Service ?? ""}`}>${Service}</a> ${Action}</span>`;
   if (Kind === "node") return html`<span><${Icon} name="nodes" /> ${node} ${Action}</span>`;
   return html`<span><${Icon} name="events" /> ${Kind} ${Action}${Node && html` ${node}`}</span>`;
 }

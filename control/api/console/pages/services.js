@@ -59,9 +59,29 @@ const COLUMNS = [
     cell: ({ Total, Critical }) => html`${Total - Critical}<span class="soft"> of ${Total}</span>`,
     order: (a, b) => (a.Total - a.Critical) / a.Total - (b.Total - b.Critical) / b.Total || b.Total - a.Total,
   },
-  { key: "rate", label: "Calls/s", kind: "number medium", width: "6rem", cell: ({ calls }) => (calls ? figure(calls.Rate) : html`<span class="soft">–</span>`), order: (a, b) => (a.calls?.Rate ?? 0) - (b.calls?.Rate ?? 0) },
-  { key: "nodes", label: "Nodes", kind: "number wide", width: "6rem", cell: ({ Nodes }) => Nodes.length, order: (a, b) => a.Nodes.length - b.Nodes.length },
-  { key: "tags", label: "Tags", kind: "medium", cell: ({ Tags, Kind }) => html`${Kind && html`<span class="tag strong">${Kind}</span>`}${Tags.map((tag) => html`<span key=${tag} class="tag">${tag}</span>`)}` },
+  {
+    key: "rate",
+    label: "Calls/s",
+    kind: "number medium",
+    width: "6rem",
+    cell: ({ calls }) => (calls ? figure(calls.Rate) : html`<span class="soft">–</span>`),
+    order: (a, b) => (a.calls?.Rate ?? 0) - (b.calls?.Rate ?? 0),
+  },
+  {
+    key: "nodes",
+    label: "Nodes",
+    kind: "number wide",
+    width: "6rem",
+    cell: ({ Nodes }) => Nodes.length,
+    order: (a, b) => a.Nodes.length - b.Nodes.length,
+  },
+  {
+    key: "tags",
+    label: "Tags",
+    kind: "medium",
+    cell: ({ Tags, Kind }) =>
+      html`${Kind && html`<span class="tag strong">${Kind}</span>`}${Tags.map((tag) => html`<span key=${tag} class="tag">${tag}</span>`)}`,
+  },
 ];
 
 export default function Services() {
@@ -87,14 +107,24 @@ export default function Services() {
     const problems = new Map(traffic?.Problems?.map((row) => [row.Service.toLowerCase(), row]));
     return summaries.value.flatMap((/** @type {Summary} */ row) => {
       const [counts, folded] = [byService.get(row.Name), row.Name.toLowerCase()];
-      return counts ? [{ ...row, ...counts, calls: calls.get(folded), urgency: urgency(counts, maintained.get(row.Name) ?? 0, problems.get(folded)) }] : [];
+      return counts
+        ? [{ ...row, ...counts, calls: calls.get(folded), urgency: urgency(counts, maintained.get(row.Name) ?? 0, problems.get(folded)) }]
+        : [];
     });
   }, [summaries.value, health.value, maintenance.value, traffic]);
   const rows = useMemo(
     () =>
       (all ?? []).filter((/** @type {Service} */ row) => {
-        const status = [...Object.values(STATUS[row.urgency]), ...(row.Critical ? ["critical"] : []), ...(row.Warning ? ["warning"] : []), ...(row.Passing ? ["passing"] : [])];
-        return matches(terms, { text: [row.Name], tags: row.Tags, nodes: row.Nodes, status }) && (!expression || row.Name in (withMeta.value ?? {}));
+        const status = [
+          ...Object.values(STATUS[row.urgency]),
+          ...(row.Critical ? ["critical"] : []),
+          ...(row.Warning ? ["warning"] : []),
+          ...(row.Passing ? ["passing"] : []),
+        ];
+        return (
+          matches(terms, { text: [row.Name], tags: row.Tags, nodes: row.Nodes, status }) &&
+          (!expression || row.Name in (withMeta.value ?? {}))
+        );
       }),
     [all, text, withMeta.value],
   );
@@ -102,16 +132,21 @@ export default function Services() {
 
   return html`<${Heading} title="Services" />
     <${Show} data=${data} what="the services">
-      ${() => !all.length ? html`<${FirstService} />` : html`
+      ${() =>
+        !all.length
+          ? html`<${FirstService} />`
+          : html`
         <div class="tools">
           <${Filter} label="Filter services" hint="Name, tag:v2, status:critical, node:n1, meta.team=shop" value=${text} change=${setText} />
           <span class="soft">${text ? `${rows.length.toLocaleString("en")} of ` : ""}${count(all.length, "service")}</span>
         </div>
-        ${rows.length > 0
-          ? html`<${Table} label="Services" rows=${rows} columns=${COLUMNS} rowKey=${nameOf} href=${hrefOf} sort="status" />`
-          : html`<${Empty} icon="search" title="No service matches">
+        ${
+          rows.length > 0
+            ? html`<${Table} label="Services" rows=${rows} columns=${COLUMNS} rowKey=${nameOf} href=${hrefOf} sort="status" />`
+            : html`<${Empty} icon="search" title="No service matches">
               <p><button type="button" class="button" onClick=${() => setText("")}>Clear the filter</button></p>
-            <//>`}
+            <//>`
+        }
         ${all.length === 1 && all[0].Name === "consul" && !text && html`<${FirstService} />`}
         <${Unmeasured} error=${error} />
       `}

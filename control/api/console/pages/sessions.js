@@ -34,11 +34,17 @@ function All() {
   const data = useData("/v1/session/list?locks", TOPICS);
   const [search, setSearch] = useQuery("q");
   const columns = [
-    { key: "name", label: "Session", cell: nameOf, order: (/** @type {Session} */ a, /** @type {Session} */ b) => byName(nameOf(a), nameOf(b)) },
+    {
+      key: "name",
+      label: "Session",
+      cell: nameOf,
+      order: (/** @type {Session} */ a, /** @type {Session} */ b) => byName(nameOf(a), nameOf(b)),
+    },
     {
       key: "locks",
       label: "Locked keys",
-      cell: (/** @type {Session} */ { LockedKeys = [] }) => LockedKeys.map((key) => html`<a key=${key} href=${page(key)}><${Icon} name="lock" /> ${key}</a> `),
+      cell: (/** @type {Session} */ { LockedKeys = [] }) =>
+        LockedKeys.map((key) => html`<a key=${key} href=${page(key)}><${Icon} name="lock" /> ${key}</a> `),
       order: (/** @type {Session} */ a, /** @type {Session} */ b) => (b.LockedKeys?.length ?? 0) - (a.LockedKeys?.length ?? 0),
     },
     {
@@ -47,14 +53,26 @@ function All() {
       cell: (/** @type {Session} */ { Node }) => html`<a href=${link`nodes/${Node}`}>${Node}</a>`,
       order: (/** @type {Session} */ a, /** @type {Session} */ b) => byName(a.Node, b.Node),
     },
-    { key: "ttl", label: "TTL", width: "7rem", kind: /** @type {const} */ ("medium"), cell: (/** @type {Session} */ { TTL }) => TTL || "None" },
-    { key: "id", label: "ID", kind: /** @type {const} */ ("wide"), cell: (/** @type {Session} */ { ID }) => html`<span class="mono">${ID}</span>` },
+    {
+      key: "ttl",
+      label: "TTL",
+      width: "7rem",
+      kind: /** @type {const} */ ("medium"),
+      cell: (/** @type {Session} */ { TTL }) => TTL || "None",
+    },
+    {
+      key: "id",
+      label: "ID",
+      kind: /** @type {const} */ ("wide"),
+      cell: (/** @type {Session} */ { ID }) => html`<span class="mono">${ID}</span>`,
+    },
   ];
   return html`<${Heading} title="Sessions and locks" />
     <${Show} data=${data} what="the sessions">
       ${(/** @type {Session[]} */ sessions) => {
         if (!sessions.length) return html`<${None} />`;
-        const text = (/** @type {Session} */ { Name, ID, Node, LockedKeys = [] }) => [Name, ID, Node, ...LockedKeys].join(" ").toLowerCase();
+        const text = (/** @type {Session} */ { Name, ID, Node, LockedKeys = [] }) =>
+          [Name, ID, Node, ...LockedKeys].join(" ").toLowerCase();
         const shown = sessions.filter((session) => text(session).includes(search.toLowerCase()));
         return html`<div class="tools">
             <${Filter} value=${search} change=${setSearch} hint="Name, key, node or ID" label="Filter the sessions" />
@@ -82,7 +100,8 @@ function One({ id }) {
     <//>
     <${Show} data=${data} what="this session">
       ${() => {
-        if (!session) return html`<${IfReadable} what="sessions" needs=${["session"]}><${Empty} icon="lock" title="This session has ended">Its locks were released, or their keys deleted.<//><//>`;
+        if (!session)
+          return html`<${IfReadable} what="sessions" needs=${["session"]}><${Empty} icon="lock" title="This session has ended">Its locks were released, or their keys deleted.<//><//>`;
         const checks = [...(session.NodeChecks ?? []), ...(session.ServiceChecks ?? []).map(({ ID }) => ID)];
         return html`<div class="columns">
           <section class="card">
@@ -90,7 +109,10 @@ function One({ id }) {
               of=${{
                 ID: html`<span class="mono">${session.ID}</span>`,
                 Node: html`<a href=${link`nodes/${session.Node}`}>${session.Node}</a>`,
-                "Ends when": [...checks.map((check) => `the check ${check} is critical`), session.TTL && `it is not renewed for ${session.TTL}`].filter(Boolean).join(", or ") || "it is destroyed",
+                "Ends when":
+                  [...checks.map((check) => `the check ${check} is critical`), session.TTL && `it is not renewed for ${session.TTL}`]
+                    .filter(Boolean)
+                    .join(", or ") || "it is destroyed",
                 "Then its keys are": session.Behavior === "delete" ? "deleted" : "released",
                 "Locked again after": `${session.LockDelay / 1e9} s`,
               }}
@@ -98,9 +120,11 @@ function One({ id }) {
           </section>
           <section class="card">
             <h2>Locked keys</h2>
-            ${session.LockedKeys?.length
-              ? html`<ul>${session.LockedKeys.map((key) => html`<li key=${key}><a href=${page(key)}>${key}</a></li>`)}</ul>`
-              : html`<p class="soft">None that may be read.</p>`}
+            ${
+              session.LockedKeys?.length
+                ? html`<ul>${session.LockedKeys.map((key) => html`<li key=${key}><a href=${page(key)}>${key}</a></li>`)}</ul>`
+                : html`<p class="soft">None that may be read.</p>`
+            }
           </section>
         </div>`;
       }}
@@ -116,10 +140,12 @@ function Destroy({ session }) {
     go(link`sessions`);
   };
   return html`<${Action} label="Destroy" danger title=${`Destroy the session ${nameOf(session)}`} run=${run} done="The session was destroyed">
-    ${keys.length
-      ? html`<p>${deletes ? `This deletes ${count(keys.length, "key")}:` : `This frees ${count(keys.length, "lock")}, which others can take after ${session.LockDelay / 1e9} s:`}</p>
+    ${
+      keys.length
+        ? html`<p>${deletes ? `This deletes ${count(keys.length, "key")}:` : `This frees ${count(keys.length, "lock")}, which others can take after ${session.LockDelay / 1e9} s:`}</p>
           <ul>${keys.map((key) => html`<li key=${key}><code>${key}</code></li>`)}</ul>`
-      : html`<p>It holds no lock.</p>`}
+        : html`<p>It holds no lock.</p>`
+    }
     <p>The program that owns it is not stopped, and may go on as if it had the lock.</p>
   <//>`;
 }

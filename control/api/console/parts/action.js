@@ -18,7 +18,20 @@ import { SignIn } from "./sign-in.js";
  * dialog is closed; `done` is shown afterwards;
  * `why` explains a disabled button; `confirm` is the word on the button of the dialog; `reset` is called as it opens
  */
-export function Action({ label, title, children, run, done, confirm = label, danger = false, disabled = false, why, wide = false, kind = "", reset }) {
+export function Action({
+  label,
+  title,
+  children,
+  run,
+  done,
+  confirm = label,
+  danger = false,
+  disabled = false,
+  why,
+  wide = false,
+  kind = "",
+  reset,
+}) {
   const [open, setOpen] = useState(false);
   const off = readOnly.value || disabled;
   const reason = readOnly.value ? "The console is in read-only mode" : disabled ? why : undefined;
@@ -27,10 +40,12 @@ export function Action({ label, title, children, run, done, confirm = label, dan
     setOpen(true);
   };
   return html`<button type="button" class="button ${kind}" disabled=${off} title=${reason} onClick=${begin}>${label}</button>
-    ${open &&
-    html`<${Confirm} title=${title} confirm=${confirm} danger=${danger} wide=${wide} run=${run} done=${done} close=${() => setOpen(false)}>
+    ${
+      open &&
+      html`<${Confirm} title=${title} confirm=${confirm} danger=${danger} wide=${wide} run=${run} done=${done} close=${() => setOpen(false)}>
       ${children}
-    <//>`}`;
+    <//>`
+    }`;
 }
 
 /**

@@ -25,7 +25,9 @@ export function Chart({ title, reading, lines, range: [low, high], unit, marks, 
   const y = (/** @type {number} */ value) => (((high - value) / (high - low)) * 100).toFixed(2);
   // `h0` makes a dot of a point between two gaps.
   const path = (/** @type {Values} */ values) =>
-    values.map((value, at) => (value === null ? "" : typeof values[at - 1] === "number" ? `L${x(at)} ${y(value)}` : `M${x(at)} ${y(value)}h0`)).join("");
+    values
+      .map((value, at) => (value === null ? "" : typeof values[at - 1] === "number" ? `L${x(at)} ${y(value)}` : `M${x(at)} ${y(value)}h0`))
+      .join("");
   const moveTo = (/** @type {number} */ step) => point(Math.max(0, Math.min(steps - 1, step)));
   const follow = (/** @type {PointerEvent & { currentTarget: Element }} */ { currentTarget, clientX }) => {
     const { left, width } = currentTarget.getBoundingClientRect();

@@ -39,7 +39,8 @@ export function Diff({ before, after, names = ["Before", "After"] }) {
   const rows = useMemo(() => fold(pairs(normalize(before), normalize(after))), [before, after]);
   const [whole, setWhole] = useState(false);
   if (before === after) return html`<p class="soft">Both are equal.</p>`;
-  const heading = (/** @type {string} */ text, /** @type {number} */ side) => html`<th scope="col" colspan="2">${[names[side], describe(text)].filter(Boolean).join(", ")}</th>`;
+  const heading = (/** @type {string} */ text, /** @type {number} */ side) =>
+    html`<th scope="col" colspan="2">${[names[side], describe(text)].filter(Boolean).join(", ")}</th>`;
   return html`<div class="diff" tabindex="0" role="group" aria-label=${names.join(", then: ")}>
     <table>
       <colgroup><col class="place" /><col /><col class="place" /><col /></colgroup>

@@ -55,11 +55,13 @@ export function Table({ label, rows, columns, rowKey, href, sort = "", name = "s
           const state = column?.key !== key ? undefined : down ? "descending" : "ascending";
           const next = column?.key === key && !down ? `-${key}` : key;
           return html`<th key=${key} scope="col" class=${kind} aria-sort=${state}>
-            ${order
-              ? html`<button type="button" class="sort" onClick=${() => setBy(next)}>
+            ${
+              order
+                ? html`<button type="button" class="sort" onClick=${() => setBy(next)}>
                   ${label}${state && html`<${Icon} name=${down ? "down" : "up"} />`}
                 </button>`
-              : label}
+                : label
+            }
           </th>`;
         })}
       </tr>
@@ -82,8 +84,10 @@ export function Table({ label, rows, columns, rowKey, href, sort = "", name = "s
           })}
         </tr>`;
       })}
-      ${last < sorted.length &&
-      html`<tr key="after" aria-hidden="true"><td class="gap" style=${{ height: `${(sorted.length - last) * ROW}px` }}></td></tr>`}
+      ${
+        last < sorted.length &&
+        html`<tr key="after" aria-hidden="true"><td class="gap" style=${{ height: `${(sorted.length - last) * ROW}px` }}></td></tr>`
+      }
     </tbody>
   </table>`;
 }

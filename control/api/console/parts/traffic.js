@@ -32,7 +32,8 @@ export function Unmeasured({ error }) {
 }
 
 /** A figure with about three digits. @param {number} value */
-export const figure = (value) => (!value ? "0" : value < 0.1 ? "<0.1" : value < 100 ? value.toFixed(1) : Math.round(value).toLocaleString("en"));
+export const figure = (value) =>
+  !value ? "0" : value < 0.1 ? "<0.1" : value < 100 ? value.toFixed(1) : Math.round(value).toLocaleString("en");
 
 /** @param {number | null} ms */
 export const latency = (ms) => (ms === null ? "–" : ms < 1000 ? `${figure(ms)} ms` : `${figure(ms / 1000)} s`);
@@ -61,7 +62,9 @@ export function successRate(calls) {
 /** @param {{ of?: Rates }} props */
 export function Success({ of }) {
   const text = successRate(of);
-  return of?.ErrorShare ? html`<${StatusBadge} status=${toneOf(of.ErrorShare)}>${text}<//>` : text || html`<span class="soft" title="No calls reported">–</span>`;
+  return of?.ErrorShare
+    ? html`<${StatusBadge} status=${toneOf(of.ErrorShare)}>${text}<//>`
+    : text || html`<span class="soft" title="No calls reported">–</span>`;
 }
 
 /**
@@ -72,7 +75,14 @@ export function Success({ of }) {
  */
 export function successColumn(calls) {
   const key = (/** @type {Row} */ row) => calls(row)?.ErrorShare || (calls(row)?.Rate ? 0 : -1);
-  return { key: "success", label: "Success", kind: "number", width: "6.25rem", cell: (row) => html`<${Success} of=${calls(row)} />`, order: (a, b) => key(b) - key(a) };
+  return {
+    key: "success",
+    label: "Success",
+    kind: "number",
+    width: "6.25rem",
+    cell: (row) => html`<${Success} of=${calls(row)} />`,
+    order: (a, b) => key(b) - key(a),
+  };
 }
 
 /** @param {Problem} problem */
@@ -83,9 +93,11 @@ export function Failures({ problem: { Service, Instances, Omitted, Causes = [] }
   const shown = Instances.slice(0, max);
   const more = Instances.length - shown.length + Omitted;
   return html`${shown.map(
-    ({ ID, Node, Text }) => html`<p key=${`${Node} ${ID}`} class="soft message"><a href=${link`services/${Service}/instances/${Node}/${ID}`}>${ID}</a> on ${Node}: ${Text}</p>`,
+    ({ ID, Node, Text }) =>
+      html`<p key=${`${Node} ${ID}`} class="soft message"><a href=${link`services/${Service}/instances/${Node}/${ID}`}>${ID}</a> on ${Node}: ${Text}</p>`,
   )}${shown.length > 0 && more > 0 && html`<p class="soft">and ${count(more, "more instance")}</p>`}${Causes.slice(0, max).map(
-    ({ Cause, Route, Calls }) => html`<p key=${`${Cause} ${Route}`} class="soft cause">${count(Calls, "call")}: ${Cause}${Route && html` on <code>${Route}</code>`}</p>`,
+    ({ Cause, Route, Calls }) =>
+      html`<p key=${`${Cause} ${Route}`} class="soft cause">${count(Calls, "call")}: ${Cause}${Route && html` on <code>${Route}</code>`}</p>`,
   )}`;
 }
 
@@ -98,9 +110,21 @@ const laboratory = ({ Caller, Service }) => link`balance/${Service}` + url`?call
 /** @type {import("./table.js").Column<Edge>[]} */
 const COLUMNS = [
   { key: "caller", label: "Caller", cell: ({ Caller }) => Caller, order: (a, b) => byName(a.Caller, b.Caller) },
-  { key: "service", label: "Service", cell: ({ Service }) => html`<a href=${link`services/${Service}`}>${Service}</a>`, order: (a, b) => byName(a.Service, b.Service) },
+  {
+    key: "service",
+    label: "Service",
+    cell: ({ Service }) => html`<a href=${link`services/${Service}`}>${Service}</a>`,
+    order: (a, b) => byName(a.Service, b.Service),
+  },
   successColumn((/** @type {Edge} */ edge) => edge),
-  { key: "rate", label: "Calls/s", kind: "number medium", width: "6rem", cell: ({ Rate }) => figure(Rate), order: (a, b) => a.Rate - b.Rate },
+  {
+    key: "rate",
+    label: "Calls/s",
+    kind: "number medium",
+    width: "6rem",
+    cell: ({ Rate }) => figure(Rate),
+    order: (a, b) => a.Rate - b.Rate,
+  },
   {
     key: "unanswered",
     label: "Unanswered",
@@ -109,8 +133,22 @@ const COLUMNS = [
     cell: ({ UnansweredShare = 0 }) => html`<${Errors} share=${UnansweredShare} />`,
     order: (a, b) => (a.UnansweredShare ?? 0) - (b.UnansweredShare ?? 0),
   },
-  { key: "p50", label: "Median", kind: "number medium", width: "6.5rem", cell: ({ P50Ms }) => latency(P50Ms), order: (a, b) => (a.P50Ms ?? 0) - (b.P50Ms ?? 0) },
-  { key: "p99", label: "p99", kind: "number medium", width: "6.5rem", cell: ({ P99Ms }) => latency(P99Ms), order: (a, b) => (a.P99Ms ?? 0) - (b.P99Ms ?? 0) },
+  {
+    key: "p50",
+    label: "Median",
+    kind: "number medium",
+    width: "6.5rem",
+    cell: ({ P50Ms }) => latency(P50Ms),
+    order: (a, b) => (a.P50Ms ?? 0) - (b.P50Ms ?? 0),
+  },
+  {
+    key: "p99",
+    label: "p99",
+    kind: "number medium",
+    width: "6.5rem",
+    cell: ({ P99Ms }) => latency(P99Ms),
+    order: (a, b) => (a.P99Ms ?? 0) - (b.P99Ms ?? 0),
+  },
   {
     key: "ejected",
     label: "Ejected",
@@ -119,7 +157,14 @@ const COLUMNS = [
     cell: ({ Ejected }) => (Ejected ? html`<${StatusBadge} status="warning">${Ejected}<//>` : html`<span class="soft">0</span>`),
     order: (a, b) => a.Ejected - b.Ejected,
   },
-  { key: "processes", label: "Processes", kind: "number wide", width: "7rem", cell: ({ Processes }) => Processes, order: (a, b) => a.Processes - b.Processes },
+  {
+    key: "processes",
+    label: "Processes",
+    kind: "number wide",
+    width: "7rem",
+    cell: ({ Processes }) => Processes,
+    order: (a, b) => a.Processes - b.Processes,
+  },
 ];
 
 /**

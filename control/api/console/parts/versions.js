@@ -50,6 +50,7 @@ export function Versions({ title, subject }) {
           <${Origin} version=${version} />
           <div class="actions">
             ${version.Action === "set" && !version.Current && html`<${RollBack} subject=${subject} version=${version} current=${versions.find(({ Current }) => Current)} />`}
+            ${version.Action === "set" && !version.Current && html`<${PurgeVersion} subject=${subject} version=${version.Version} />`}
             ${version.Creation && html`<${UndoCreation} subject=${subject} />`}
             <${Changes} subject=${subject} before=${versions[at + 1]} after=${version} />
           </div>
@@ -66,15 +67,25 @@ export function Purge({ name, path }) {
   <//>`;
 }
 
+/** @param {{ subject: Subject, version: number }} props */
+function PurgeVersion({ subject, version }) {
+  const run = () => write(`${subject.path}?version=${version}`, undefined, "DELETE");
+  return html`<${Action} label="Erase" kind="small" danger title="Erase version ${version} of ${subject.name}" run=${run} done="The version is purged.">
+    <p>This purges only this version. Snapshots that were saved earlier keep it. It cannot be undone.</p>
+  <//>`;
+}
+
 /** @param {{ subject: Subject, before?: Version, after: Version }} props */
 function Changes(props) {
   const [open, setOpen] = useState(false);
   return html`<button type="button" class="button small" onClick=${() => setOpen(true)}>Diff</button>
-    ${open &&
-    html`<${Dialog} title="Change of ${props.subject.name}" close=${() => setOpen(false)} wide>
+    ${
+      open &&
+      html`<${Dialog} title="Change of ${props.subject.name}" close=${() => setOpen(false)} wide>
       <div class="dialog-body"><${Origin} version=${props.after} /><${Comparison} ...${props} /></div>
       <div class="buttons"><button type="button" class="button" onClick=${() => setOpen(false)}>Close</button></div>
-    <//>`}`;
+    <//>`
+    }`;
 }
 
 /** @param {{ subject: Subject }} props */
@@ -98,8 +109,11 @@ function RollBack({ subject, version, current }) {
 /** @param {{ subject: Subject, before?: Version, after: Version }} props */
 function Comparison({ subject: { path, format = (value) => value }, before, after }) {
   const [old, now] = [before, after].map((version) => useData(version ? `${path}?version=${version.Version}` : null, []));
-  const content = (/** @type {Version | undefined} */ version) => (version?.Value ? format(text(version.Value) ?? hex(bytes(version.Value), Infinity)) : "");
-  const names = [before, after].map((version) => (version?.Action === "set" ? `Version ${version.Version}${version.Current ? ", current" : ""}` : "No value"));
+  const content = (/** @type {Version | undefined} */ version) =>
+    version?.Value ? format(text(version.Value) ?? hex(bytes(version.Value), Infinity)) : "";
+  const names = [before, after].map((version) =>
+    version?.Action === "set" ? `Version ${version.Version}${version.Current ? ", current" : ""}` : "No value",
+  );
   return html`<${Show} data=${before && !old.value ? old : now} what="this version">
     ${() => html`<${Diff} before=${content(old.value)} after=${content(now.value)} names=${names} />
       ${before?.Action === after.Action && before.Flags !== after.Flags && html`<p>The flags differ.</p>`}`}

@@ -6,8 +6,18 @@ import { link } from "../lib/router.js";
 
 /** @type {import("../lib/router.js").Route[]} */
 export const routes = [
-  { path: "overview", title: "Overview", nav: { label: "Overview", icon: "overview", key: "o" }, load: () => import("../pages/overview.js") },
-  { path: "services", title: "Services", nav: { label: "Services", icon: "services", key: "s" }, load: () => import("../pages/services.js") },
+  {
+    path: "overview",
+    title: "Overview",
+    nav: { label: "Overview", icon: "overview", key: "o" },
+    load: () => import("../pages/overview.js"),
+  },
+  {
+    path: "services",
+    title: "Services",
+    nav: { label: "Services", icon: "services", key: "s" },
+    load: () => import("../pages/services.js"),
+  },
   {
     path: "services/:name/instances/:node/:id/*tab",
     title: ({ id }) => id,
@@ -22,7 +32,9 @@ export const routes = [
 export const finders = [
   async (text) => {
     const services = Object.keys(await get("/v1/catalog/services?stale"));
-    return services.filter((name) => name.toLowerCase().includes(text)).map((name) => ({ kind: "Service", label: name, href: link`services/${name}` }));
+    return services
+      .filter((name) => name.toLowerCase().includes(text))
+      .map((name) => ({ kind: "Service", label: name, href: link`services/${name}` }));
   },
   async (text) => {
     /** @type {{ Node: string, Address: string }[]} */

@@ -75,11 +75,13 @@ export function App() {
       )}
     </nav>
     <main tabindex="-1" class=${connection.value.state === "away" || !connection.value.leader ? "away" : ""}>
-      ${datacenter && datacenter !== self.value.datacenter
-        ? html`<${Unknown} what=${`This cluster is the datacenter ${self.value.datacenter}, not ${datacenter}.`} />`
-        : found
-          ? html`<${Page} key=${found.route.path} ...${found} />`
-          : path && html`<${Unknown} what=${`The console has no page ${path}.`} />`}
+      ${
+        datacenter && datacenter !== self.value.datacenter
+          ? html`<${Unknown} what=${`This cluster is the datacenter ${self.value.datacenter}, not ${datacenter}.`} />`
+          : found
+            ? html`<${Page} key=${found.route.path} ...${found} />`
+            : path && html`<${Unknown} what=${`The console has no page ${path}.`} />`
+      }
     </main>
     ${dialog === "search" && html`<${Palette} close=${() => setDialog(null)} />`}
     ${dialog === "help" && html`<${Help} close=${() => setDialog(null)} />`}

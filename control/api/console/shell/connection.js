@@ -31,12 +31,17 @@ export function Connection() {
   const silent = `${remote.value ? `The datacenter ${remote.value}` : "The server"} does not answer.`;
   const held = paused.value;
   const [icon, word, tone] =
-    state === "away" ? ["critical", "No connection", "critical"]
-    : state === "refused" ? ["lock", "No access", "warning"]
-    : state === "connecting" ? ["none", "Connecting", "none"]
-    : held ? ["pause", "Paused", "none"]
-    : leader ? ["passing", "Live", "passing"]
-    : ["warning", "No leader", "warning"];
+    state === "away"
+      ? ["critical", "No connection", "critical"]
+      : state === "refused"
+        ? ["lock", "No access", "warning"]
+        : state === "connecting"
+          ? ["none", "Connecting", "none"]
+          : held
+            ? ["pause", "Paused", "none"]
+            : leader
+              ? ["passing", "Live", "passing"]
+              : ["warning", "No leader", "warning"];
   return html`
     <button
       type="button"
@@ -48,11 +53,13 @@ export function Connection() {
       <${Icon} name=${icon} /><span>${word}</span>
     </button>
     <div class="hidden" role="status">${state === "away" ? `${silent} The page shows old data.` : leader ? "" : "There is no leader."}</div>
-    ${state === "away" &&
-    html`<div class="banner critical">
+    ${
+      state === "away" &&
+      html`<div class="banner critical">
       <${Icon} name="critical" />
       <span>${silent} This is the data of ${time(since)}, ${duration(Date.now() - since)} ago.</span>
-    </div>`}
+    </div>`
+    }
     ${state === "live" && !leader && html`<div class="banner warning"><${Icon} name="warning" /><span>The server has no contact with a leader, so changes fail. This is the data of ${time(since)}, ${duration(Date.now() - since)} ago.</span></div>`}
   `;
 }

@@ -16,7 +16,8 @@ export function Settings({ help }) {
   useEffect(() => {
     if (!open) return;
     const leave = (/** @type {Event} */ event) => {
-      if (event instanceof KeyboardEvent ? event.key === "Escape" : !menu.current?.contains(/** @type {Node} */ (event.target))) setOpen(false);
+      if (event instanceof KeyboardEvent ? event.key === "Escape" : !menu.current?.contains(/** @type {Node} */ (event.target)))
+        setOpen(false);
     };
     document.addEventListener("mousedown", leave);
     document.addEventListener("keydown", leave);
@@ -27,8 +28,9 @@ export function Settings({ help }) {
   }, [open]);
   return html`<div class="settings" ref=${menu}>
     <button type="button" class="icon-button" aria-label="Settings" aria-expanded=${open} onClick=${() => setOpen(!open)}><${Icon} name="theme" /></button>
-    ${open &&
-    html`<div class="popover">
+    ${
+      open &&
+      html`<div class="popover">
       <fieldset class="choice">
         <legend>Theme</legend>
         ${THEMES.map(
@@ -51,6 +53,7 @@ export function Settings({ help }) {
         Keys <kbd>?</kbd>
       </button>
       ${self.value.version && html`<p class="soft">Compatible with Consul ${self.value.version}</p>`}
-    </div>`}
+    </div>`
+    }
   </div>`;
 }

@@ -21,12 +21,15 @@ export function TokenButton() {
     let current = true;
     const isNew = checked.current !== secret;
     if (isNew) identity.value = null;
-    const unchecked = (/** @type {Error} */ { message }) => /** @type {Identity} */ ({ kind: "unchecked", name: "", text: message, rights: {} });
-    whoAmI().catch(unchecked).then((found) => {
-      if (!current) return;
-      [identity.value, checked.current] = [found, secret];
-      if (isNew && found.kind === "token" && open === "sign-in") tokenDialog.value = null;
-    });
+    const unchecked = (/** @type {Error} */ { message }) =>
+      /** @type {Identity} */ ({ kind: "unchecked", name: "", text: message, rights: {} });
+    whoAmI()
+      .catch(unchecked)
+      .then((found) => {
+        if (!current) return;
+        [identity.value, checked.current] = [found, secret];
+        if (isNew && found.kind === "token" && open === "sign-in") tokenDialog.value = null;
+      });
     return () => {
       current = false;
     };

@@ -1,59 +1,44 @@
 //! `/v1/coordinate/…`: network coordinates of nodes, from which round trip times are estimated.
 
-use std::sync::Arc;
-
-use callboard_cluster::acl::{Access, Denial};
+use callboard_cluster::acl::Access;
+use callboard_proto::NodeName;
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::coordinate::{AREA_WAN, CoordinateShown, CoordinateUpdate, DatacenterMap};
 use callboard_proto::api::query::ReadOptions;
 use callboard_proto::api::valid;
 use callboard_proto::coordinate::{Coordinate, DIMENSIONS};
-use callboard_proto::filter::Filter;
 use callboard_proto::text::Text;
-use callboard_proto::{Index, NodeName};
 use callboard_registry::{Command, NodeCoordinate, Registry, Topic};
 
-use crate::blocking_query::read;
-use crate::question::{Answer, BlockingQuery, StreamedQuery};
-use crate::reply::{self, Failure, Response, encode, json};
-use crate::request::{BODY_MAX, Call};
-use crate::route::{Route, get, put, ready};
-use crate::route_schema::*;
-use crate::row_filter::{filter, node_name};
+use crate::query::{Answer, Query};
+use crate::read::row_filter::{filter, node_name};
+use crate::request::call::{BODY_MAX, Call};
+use crate::response::reply::{self, Failure, Response, json};
+use crate::route::schema::*;
+use crate::route::{Host, Mark, Right, Route, get, put, query, ready};
 
 /// The longest name of a network segment, in bytes.
 const SEGMENT_MAX: usize = 512;
 
 pub(crate) const ROUTES: &[Route] = &[
-    Route {
-        path: "/v1/coordinate/datacenters",
-        operations: &[get("List the servers of each datacenter with their coordinates", |call| {
-            ready(datacenters(call))
-        })
-        .local()
-        .returns(schema_of::<Vec<DatacenterMap>>())],
-    },
-    Route {
-        path: "/v1/coordinate/nodes",
-        operations: &[get("List the coordinates of all nodes", |call| Box::pin(nodes(call)))
-            .with(&[READ, FILTER, SEGMENT])
-            .returns(schema_of::<Vec<CoordinateShown>>())],
-    },
-    Route {
-        path: "/v1/coordinate/node/",
-        operations: &[get("Read the coordinates of a node", |call| Box::pin(node(call)))
-            .of("node")
-            .with(&[READ, FILTER, SEGMENT])
-            .returns(schema_of::<Vec<CoordinateShown>>())],
-    },
-    Route {
-        path: "/v1/coordinate/update",
-        operations: &[put("Update the coordinates of a node; an unknown node is ignored", |call| {
-            Box::pin(update(call))
-        })
-        .accepts(schema_of::<CoordinateUpdate>())
-        .returns(Body::Empty)],
-    },
+    get("/v1/coordinate/datacenters", "List the servers of each datacenter with their coordinates", |call| {
+        ready(datacenters(call))
+    })
+    .local()
+    .returns(schema_of::<Vec<DatacenterMap>>())
+    .on(Host::Server),
+    query("/v1/coordinate/nodes", "List the coordinates of all nodes", nodes)
+        .with(&[READ, FILTER, SEGMENT])
+        .returns(schema_of::<Vec<CoordinateShown>>()),
+    query("/v1/coordinate/node/{node}", "Read the coordinates of a node", node)
+        .with(&[READ, FILTER, SEGMENT])
+        .returns(schema_of::<Vec<CoordinateShown>>()),
+    put("/v1/coordinate/update", "Update the coordinates of a node; an unknown node is ignored", |call| {
+        Box::pin(update(call))
+    })
+    .accepts(schema_of::<CoordinateUpdate>())
+    .marked(Mark::Routine)
+    .needs(Right::Writing(&[Resource::Node])),
 ];
 
 /// Coordinates as the API shows them.
@@ -84,78 +69,30 @@ fn datacenters(call: &Call<'_>) -> Result<Response, Failure> {
     Ok(json(&maps, call.pretty()))
 }
 
-/// Coordinates of nodes.
-#[derive(Clone)]
-struct CoordinateQuery {
-    /// One node, or `None` for all.
-    node: Option<NodeName>,
-    segment: Option<Text>,
-    filter: Arc<Filter<CoordinateShown>>,
-    pretty: bool,
+fn in_segment(call: &Call<'_>) -> impl Fn(&NodeCoordinate) -> bool + use<> {
+    let segment = call.params.filled("segment").map(Text::from);
+    move |row| segment.as_ref().is_none_or(|segment| row.segment == *segment)
 }
 
-impl CoordinateQuery {
-    fn of(call: &Call<'_>, options: &ReadOptions, node: Option<NodeName>) -> Result<CoordinateQuery, Failure> {
-        let segment = call.params.filled("segment").map(Text::from);
-        Ok(CoordinateQuery { node, segment, filter: filter(options)?, pretty: call.pretty() })
-    }
-
-    fn fits(&self, row: &NodeCoordinate) -> bool {
-        self.segment.as_ref().is_none_or(|segment| row.segment == *segment)
-    }
+fn nodes(call: &Call<'_>, options: ReadOptions) -> Result<Query, Failure> {
+    let fits = in_segment(call);
+    let filter = filter(&options)?;
+    Ok(Query::json(vec![Topic::Coordinates], move |registry, access| {
+        let rows = registry.coordinates().filter(|row| fits(row));
+        let readable = rows.filter(|row| access.allows(Resource::Node, row.node.as_str(), Level::Read));
+        readable.map(|row| shown(row)).filter(|shown| filter.matches(shown)).collect::<Vec<_>>()
+    }))
 }
 
-impl BlockingQuery for CoordinateQuery {
-    fn topics(&self) -> Vec<Topic> {
-        vec![Topic::Coordinates]
-    }
-
-    fn index(&self, registry: &Registry) -> Index {
-        registry.coordinates_index()
-    }
-
-    fn is_absent(&self, registry: &Registry) -> bool {
-        self.node.as_ref().is_some_and(|node| registry.coordinate_of(node).is_none_or(|row| !self.fits(row)))
-    }
-
-    fn permit(&self, access: &Access) -> Result<(), Denial> {
-        match &self.node {
-            Some(node) => access.permit(Resource::Node, node.as_str(), Level::Read),
-            None => Ok(()),
-        }
-    }
-
-    fn for_stream(&self) -> Option<StreamedQuery> {
-        Some(Arc::new(self.clone()))
-    }
-
-    fn answer(&self, registry: &Registry, access: &Access) -> Answer {
-        if self.is_absent(registry) {
-            return Answer::Absent;
-        }
-        let one = self.node.as_ref().map(|node| registry.coordinate_of(node));
-        let all = registry.coordinates().filter(|_| self.node.is_none());
-        let shown: Vec<CoordinateShown> = one
-            .flatten()
-            .into_iter()
-            .chain(all)
-            .filter(|row| self.fits(row) && access.allows(Resource::Node, row.node.as_str(), Level::Read))
-            .map(|row| shown(row))
-            .filter(|shown| self.filter.matches(shown))
-            .collect();
-        Answer::Json(encode(&shown, self.pretty))
-    }
-}
-
-async fn nodes(call: &Call<'_>) -> Result<Response, Failure> {
-    let options = call.read_options()?;
-    read(call, &options, &CoordinateQuery::of(call, &options, None)?).await
-}
-
-async fn node(call: &Call<'_>) -> Result<Response, Failure> {
-    let options = call.read_options()?;
+fn node(call: &Call<'_>, options: ReadOptions) -> Result<Query, Failure> {
     let node = node_name(call.argument("Missing node name")?)?;
-    read(call, &options, &CoordinateQuery::of(call, &options, Some(node))?).await
+    let fits = in_segment(call);
+    let filter = filter(&options)?;
+    let find = move |registry: &Registry, _: &Access| {
+        let row = shown(registry.coordinate_of(&node).filter(|row| fits(row))?);
+        Some(if filter.matches(&row) { vec![row] } else { Vec::new() })
+    };
+    Ok(Query::one(vec![Topic::Coordinates], find, || Answer::Absent).needs(Resource::Node, call.rest, Level::Read))
 }
 
 async fn update(call: &mut Call<'_>) -> Result<Response, Failure> {

@@ -13,12 +13,12 @@ use serde::Serialize;
 
 use super::agent::instances::unknown_instance;
 use super::agent::maintenance::maintenance_check;
-use crate::read_headers::stamp;
-use crate::reply::{Failure, Response, json, mark_filtered};
-use crate::request::Call;
-use crate::route::{Route, delete, get, put};
-use crate::route_schema::*;
-use crate::row_filter::node_name;
+use crate::read::headers::stamp;
+use crate::read::row_filter::node_name;
+use crate::request::call::Call;
+use crate::response::reply::{Failure, Response, json};
+use crate::route::schema::*;
+use crate::route::{Mark, Route, delete, get, put};
 
 /// How long decisions outlast the registration, unless the request says otherwise.
 const FORGET_AFTER: Duration = Duration::from_secs(24 * 3600);
@@ -36,49 +36,36 @@ const EXPIRY: &[Parameter] =
     &[parameter("forget-after", "How long the decisions outlast the registration; default 24h", Value::Duration)];
 
 pub(crate) const ROUTES: &[Route] = &[
-    Route {
-        path: "/v1/decisions",
-        operations: &[get("List the maintenance and the weights that operators have set", |call| Box::pin(list(call)))
-            .with(&[MODES])
-            .returns(schema_of::<Vec<Decision>>())
-            .extension()],
-    },
-    Route {
-        path: "/v1/decisions/maintenance/",
-        operations: &[
-            put("Take an instance or a node out of use", |call| Box::pin(maintain(call)))
-                .of("node")
-                .with(&[SUBJECT, REASON, EXPIRY])
-                .accepts(Body::Empty)
-                .returns(schema_of::<bool>())
-                .extension(),
-            delete("Put it back into use; false if there was no such decision", |call| {
-                Box::pin(end(call, DecisionVerb::EndMaintenance))
-            })
-            .of("node")
-            .with(&[SUBJECT])
-            .returns(schema_of::<bool>())
-            .extension(),
-        ],
-    },
-    Route {
-        path: "/v1/decisions/weight/",
-        operations: &[
-            put("Set the weights of an instance", |call| Box::pin(weigh(call)))
-                .of("node")
-                .with(&[INSTANCE, WEIGHTS, EXPIRY])
-                .accepts(Body::Empty)
-                .returns(schema_of::<bool>())
-                .extension(),
-            delete("Use its registered weights again; false if there was no such decision", |call| {
-                Box::pin(end(call, DecisionVerb::ResetWeights))
-            })
-            .of("node")
-            .with(&[INSTANCE])
-            .returns(schema_of::<bool>())
-            .extension(),
-        ],
-    },
+    get("/v1/decisions", "List the maintenance and the weights that operators have set", |call| Box::pin(list(call)))
+        .with(&[MODES])
+        .returns(schema_of::<Vec<Decision>>())
+        .marked(Mark::Extension),
+    put("/v1/decisions/maintenance/{node}", "Take an instance or a node out of use", |call| Box::pin(maintain(call)))
+        .with(&[SUBJECT, REASON, EXPIRY])
+        .returns(schema_of::<bool>())
+        .marked(Mark::Extension)
+        .marked(Mark::Referring),
+    delete("/v1/decisions/maintenance/{node}", "Put it back into use; false if there was no such decision", |call| {
+        Box::pin(end(call, DecisionVerb::EndMaintenance))
+    })
+    .with(&[SUBJECT])
+    .returns(schema_of::<bool>())
+    .marked(Mark::Extension)
+    .marked(Mark::Referring),
+    put("/v1/decisions/weight/{node}", "Set the weights of an instance", |call| Box::pin(weigh(call)))
+        .with(&[INSTANCE, WEIGHTS, EXPIRY])
+        .returns(schema_of::<bool>())
+        .marked(Mark::Extension)
+        .marked(Mark::Referring),
+    delete(
+        "/v1/decisions/weight/{node}",
+        "Use its registered weights again; false if there was no such decision",
+        |call| Box::pin(end(call, DecisionVerb::ResetWeights)),
+    )
+    .with(&[INSTANCE])
+    .returns(schema_of::<bool>())
+    .marked(Mark::Extension)
+    .marked(Mark::Referring),
 ];
 
 /// Operators' decisions about an instance or a node.
@@ -121,17 +108,14 @@ impl Decision {
 
 async fn list(call: &Call<'_>) -> Result<Response, Failure> {
     let options = call.read_options()?;
-    let view = call.api.cluster.query_within(options.consistency, options.max_stale).await?;
+    let view = call.view(&options).await?;
     let access = call.access_in(&view.registry)?;
     let rows = view.registry.decisions().filter(|row| {
         access.allows(Resource::Node, row.node.as_str(), Level::Read)
             && (row.instance.is_none() || access.allows(Resource::Service, row.service.as_str(), Level::Read))
     });
-    let mut response = json(&rows.map(|row| Decision::of(row)).collect::<Vec<_>>(), call.pretty());
+    let mut response = call.filtered(&rows.map(|row| Decision::of(row)).collect::<Vec<_>>(), &access);
     stamp(&mut response, view.registry.index(), &view, &options);
-    if access.left_out() {
-        mark_filtered(&mut response);
-    }
     Ok(response)
 }
 

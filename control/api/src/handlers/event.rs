@@ -7,29 +7,24 @@ use callboard_proto::api::event::{EVENT_BYTES_MAX, UserEvent};
 use callboard_proto::api::meta;
 use callboard_proto::api::query::ReadOptions;
 use http::{HeaderName, HeaderValue};
-use tokio::time::Instant;
 
-use crate::reply::{Failure, Response, json, mark_filtered};
-use crate::request::{BODY_MAX, Call};
-use crate::route::{Route, get, put};
-use crate::route_schema::*;
+use crate::read::wait::Wait;
+use crate::request::call::{BODY_MAX, Call};
+use crate::response::reply::{Failure, Response, json};
+use crate::route::schema::*;
+use crate::route::{Host, Route, get, put};
 
 pub(crate) const ROUTES: &[Route] = &[
-    Route {
-        path: "/v1/event/fire/",
-        operations: &[put("Fire an event", |call| Box::pin(fire(call)))
-            .of("name")
-            .with(&[FOR_WHOM])
-            .accepts(Body::Bytes)
-            .returns(schema_of::<UserEvent>())],
-    },
-    Route {
-        path: "/v1/event/list",
-        operations: &[get("List the latest events", |call| Box::pin(list(call)))
-            .with(&[READ, NAMED])
-            .local()
-            .returns(schema_of::<Vec<UserEvent>>())],
-    },
+    put("/v1/event/fire/{name}", "Fire an event", |call| Box::pin(fire(call)))
+        .with(&[FOR_WHOM])
+        .accepts(Body::Bytes)
+        .returns(schema_of::<UserEvent>())
+        .on(Host::Any),
+    get("/v1/event/list", "List the latest events", |call| Box::pin(list(call)))
+        .with(&[READ, NAMED])
+        .local()
+        .returns(schema_of::<Vec<UserEvent>>())
+        .on(Host::Any),
 ];
 
 const INDEX: HeaderName = HeaderName::from_static(meta::INDEX);
@@ -51,11 +46,11 @@ async fn fire(call: &mut Call<'_>) -> Result<Response, Failure> {
     };
     let filters = [&event.node_filter, &event.service_filter, &event.tag_filter];
     let size = event.name.len() + payload.len() + filters.iter().map(|filter| filter.len()).sum::<usize>();
-    EventFilter::of(&event).map_err(|error| Failure::Refused(error.to_string()))?;
     if size > EVENT_BYTES_MAX {
         let text = format!("user event exceeds configured limit of {EVENT_BYTES_MAX} bytes before encoding");
         return Err(Failure::Refused(text));
     }
+    call.api.heavy(|| EventFilter::of(&event)).await.map_err(|error| Failure::Refused(error.to_string()))?;
     call.api.events.fire(&event).await?;
     Ok(json(&event, call.pretty()))
 }
@@ -64,7 +59,7 @@ async fn fire(call: &mut Call<'_>) -> Result<Response, Failure> {
 async fn list(call: &Call<'_>) -> Result<Response, Failure> {
     let options = ReadOptions::from_params(&call.params)?;
     let mut changed = call.api.events.subscribe();
-    let deadline = Instant::now() + call.api.limits.load().wait(options.wait, fastrand::u64(..));
+    let wait = Wait::begin(call.api, options.wait);
     let mut over = false;
     loop {
         let access = call.access()?;
@@ -72,14 +67,10 @@ async fn list(call: &Call<'_>) -> Result<Response, Failure> {
         events.retain(|event| access.allows(Resource::Event, &event.name, Level::Read));
         let index = events.last().map_or(Index::ZERO.on_wire(), |event| event.list_index());
         if options.index != Some(index) || over {
-            let mut response = json(&events, call.pretty());
+            let mut response = call.filtered(&events, &access);
             response.headers_mut().insert(INDEX, HeaderValue::from(index.0));
-            if access.left_out() {
-                mark_filtered(&mut response);
-            }
             return Ok(response);
         }
-        let _waits = call.api.telemetry.waiter();
-        over = !call.api.wait(deadline, changed.changed()).await;
+        over = !wait.until(changed.changed()).await;
     }
 }

@@ -16,70 +16,55 @@ use callboard_proto::text::Text;
 use callboard_registry::{Command, Content, KvCondition, KvVerb, Note, Outcome, Registry, Subject, TxnOp, Version};
 
 use super::{config_entry, kv};
-use crate::input::index;
-use crate::read_headers::stamp;
-use crate::reply::{self, Failure, Response, json};
-use crate::request::Call;
-use crate::route::{Route, delete, get, put};
-use crate::route_schema::{Body, CAS, MODES, Parameter, Value, one_of, parameter, schema_of};
+use crate::guard::input::index;
+use crate::read::headers::stamp;
+use crate::request::call::Call;
+use crate::response::reply::{self, Failure, Response, json};
+use crate::route::schema::{CAS, MODES, Parameter, Value, one_of, parameter, schema_of};
+use crate::route::{Mark, Route, delete, get, put};
 
 const OF_KEYS: &str = "/v1/history/kv/";
 const VERSION: &[Parameter] = &[parameter("version", "The version; for a tree, that of its deletion", Value::Number)];
 const DELETED: &[Parameter] = &[parameter("deleted", "List what is deleted below this prefix", Value::Flag)];
+const PURGES: &[Parameter] = &[parameter("purges", "List the purges; each value names their versions", Value::Flag)];
 const TREE: &[Parameter] = &[parameter("recurse", "Apply to all keys with this prefix", Value::Flag)];
 /// A tree is restored in transactions of about this size, in bytes.
 const TRANSACTION_BYTES: usize = 512 * 1024;
 
 pub(crate) const ROUTES: &[Route] = &[
-    Route {
-        path: OF_KEYS,
-        operations: &[
-            get("List the versions of a key, or read one", |call| Box::pin(read(call)))
-                .extension()
-                .of("key")
-                .with(&[MODES, VERSION, DELETED])
-                .returns(one_of::<Vec<VersionShown>, VersionShown>()),
-            put("Roll a key back, or restore a deleted tree", |call| Box::pin(roll_back(call)))
-                .extension()
-                .of("key")
-                .with(&[VERSION, CAS, TREE])
-                .accepts(Body::Empty)
-                .returns(schema_of::<RolledBack>()),
-            delete("Purge the old versions of a key", |call| Box::pin(purge(call)))
-                .extension()
-                .of("key")
-                .with(&[TREE])
-                .returns(schema_of::<bool>()),
-        ],
-    },
-    Route {
-        path: "/v1/history/config/",
-        operations: &[
-            get("List the versions of a config entry, or read one", |call| Box::pin(read(call)))
-                .extension()
-                .at_primary()
-                .of("entry")
-                .with(&[MODES, VERSION, DELETED])
-                .returns(one_of::<Vec<VersionShown>, VersionShown>()),
-            put("Roll a config entry back", |call| Box::pin(roll_back(call)))
-                .extension()
-                .at_primary()
-                .of("entry")
-                .with(&[VERSION, CAS])
-                .accepts(Body::Empty)
-                .returns(schema_of::<RolledBack>()),
-            delete("Purge the old versions of a config entry", |call| Box::pin(purge(call)))
-                .extension()
-                .at_primary()
-                .of("entry")
-                .returns(schema_of::<bool>()),
-        ],
-    },
+    get("/v1/history/kv/{key}", "List the versions of a key, or read one", |call| Box::pin(read(call)))
+        .marked(Mark::Extension)
+        .with(&[MODES, VERSION, DELETED, PURGES])
+        .returns(one_of::<Vec<VersionShown>, VersionShown>()),
+    put("/v1/history/kv/{key}", "Roll a key back, or restore a deleted tree", |call| Box::pin(roll_back(call)))
+        .marked(Mark::Extension)
+        .with(&[VERSION, CAS, TREE])
+        .returns(schema_of::<RolledBack>()),
+    delete("/v1/history/kv/{key}", "Purge the old versions of a key", |call| Box::pin(purge(call)))
+        .marked(Mark::Extension)
+        .with(&[TREE, VERSION])
+        .returns(schema_of::<bool>()),
+    get("/v1/history/config/{entry}", "List the versions of a config entry, or read one", |call| Box::pin(read(call)))
+        .marked(Mark::Extension)
+        .at_primary()
+        .with(&[MODES, VERSION, DELETED, PURGES])
+        .returns(one_of::<Vec<VersionShown>, VersionShown>()),
+    put("/v1/history/config/{entry}", "Roll a config entry back", |call| Box::pin(roll_back(call)))
+        .marked(Mark::Extension)
+        .at_primary()
+        .with(&[VERSION, CAS])
+        .returns(schema_of::<RolledBack>()),
+    delete("/v1/history/config/{entry}", "Purge the old versions of a config entry", |call| Box::pin(purge(call)))
+        .marked(Mark::Extension)
+        .at_primary()
+        .with(&[VERSION])
+        .returns(schema_of::<bool>()),
 ];
 
 async fn read(call: &Call<'_>) -> Result<Response, Failure> {
-    kv::exclusive(call, &["deleted", "version"])?;
-    let (options, access) = (call.read_options()?, call.access()?);
+    kv::exclusive(call, &["deleted", "purges", "version"])?;
+    let options = call.read_options()?;
+    let access = call.access()?;
     let lists_deleted = call.params.has("deleted");
     let subject = if lists_deleted { listed_prefix(call, &access)? } else { permitted(call, Level::Read)? };
     let view = view(call, options.consistency, options.max_stale).await?;
@@ -87,6 +72,9 @@ async fn read(call: &Call<'_>) -> Result<Response, Failure> {
         let found = deletions(&view.registry, &subject).filter(|deletion| may_read(&access, deletion.subject));
         let shown: Vec<_> = found.map(|deletion| VersionShown::of(deletion.subject, &deletion.version, true)).collect();
         json(&shown, call.pretty())
+    } else if call.params.has("purges") {
+        let show = |purge: Arc<Version>| VersionShown::of(&subject, &purge, false).with_value(&purge);
+        json(&view.registry.purges(&subject).map(show).collect::<Vec<_>>(), call.pretty())
     } else {
         let versions = view.registry.versions(&subject);
         let newest = versions.last().map(|last| last.index);
@@ -116,9 +104,11 @@ async fn roll_back(call: &Call<'_>) -> Result<Response, Failure> {
     if call.params.has("recurse") {
         return restore_tree(call).await;
     }
-    let (subject, cas) = (permitted(call, Level::Write)?, number(call, "cas")?);
+    let subject = permitted(call, Level::Write)?;
+    let cas = number(call, "cas")?;
     let registry = view(call, Consistency::Leader, None).await?.registry;
-    let (versions, key) = (registry.versions(&subject), subject.name().clone());
+    let versions = registry.versions(&subject);
+    let key = subject.name().clone();
     let (version, content) = match number(call, "version")? {
         None if is_only_created(&registry, &subject, &versions) => (Index::ZERO, None),
         wanted => find(&subject, &versions, wanted).map(|version| (version.index, version.content.clone()))?,
@@ -159,7 +149,8 @@ fn is_only_created(registry: &Registry, subject: &Subject, versions: &[Arc<Versi
 
 /// Restores the keys that one write deleted, unless they were written since.
 async fn restore_tree(call: &Call<'_>) -> Result<Response, Failure> {
-    let (prefix, wanted) = (writable_prefix(call)?, number(call, "version")?);
+    let prefix = writable_prefix(call)?;
+    let wanted = number(call, "version")?;
     let registry = view(call, Consistency::Leader, None).await?.registry;
     let mut found: Vec<Deletion<'_>> = deletions(&registry, &prefix).collect();
     let wanted = wanted.or(found.iter().map(|deletion| deletion.version.index).max());
@@ -187,7 +178,8 @@ async fn restore_tree(call: &Call<'_>) -> Result<Response, Failure> {
 
 /// The writes that create deleted keys again, in groups that fit into a log entry.
 fn transactions(deletions: &[Deletion<'_>]) -> Vec<Vec<TxnOp>> {
-    let (mut all, mut bytes) = (Vec::<Vec<TxnOp>>::new(), 0);
+    let mut all = Vec::<Vec<TxnOp>>::new();
+    let mut bytes = 0;
     for Deletion { subject, content: Content { value, flags }, .. } in deletions {
         let size = size_of::<TxnOp>() + subject.name().len() + value.len();
         let verb = KvVerb::Set { value: value.clone(), flags: *flags, condition: KvCondition::Cas(Index::ZERO) };
@@ -206,9 +198,27 @@ fn transactions(deletions: &[Deletion<'_>]) -> Vec<Vec<TxnOp>> {
 
 async fn purge(call: &Call<'_>) -> Result<Response, Failure> {
     call.refuse_unknown("purge every old version")?;
+    kv::exclusive(call, &["recurse", "version"])?;
     let is_prefix = call.params.has("recurse");
     let subject = if is_prefix { writable_prefix(call)? } else { permitted(call, Level::Write)? };
-    call.api.cluster.propose(Command::of_note(Note::Purge { subject, is_prefix })).await?;
+    let versions = call.params.all("version").map(|text| index("version", text)).collect::<Result<Vec<_>, _>>()?;
+    if !versions.is_empty() {
+        let known = view(call, Consistency::Leader, None).await?.registry.versions(&subject);
+        for version in &versions {
+            if Some(find(&subject, &known, Some(*version))?) == known.last() {
+                return Err(Failure::Conflict(format!(
+                    "version {version} is the current one; roll it back or overwrite it first"
+                )));
+            }
+        }
+    }
+    let is_upgraded = call.is_upgraded().await;
+    let note = match call.author()? {
+        Some(author) if is_upgraded => Note::PurgeBy { subject, is_prefix, versions, author },
+        _ if versions.is_empty() => Note::Purge { subject, is_prefix },
+        _ => return Err(Failure::NeedsUpgrade),
+    };
+    call.api.cluster.propose(Command::of_note(note)).await?;
     Ok(json(&true, call.pretty()))
 }
 

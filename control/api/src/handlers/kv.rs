@@ -1,45 +1,38 @@
 //! `/v1/kv/…`: the key-value store.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
-use callboard_cluster::acl::{Access, Denial};
+use callboard_cluster::acl::Access;
 use callboard_proto::Index;
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::kv::KvShown;
+use callboard_proto::api::query::ReadOptions;
 use callboard_proto::kv::KEY_MAX;
 use callboard_proto::text::Text;
 use callboard_registry::{Command, KvCondition, Outcome, Registry, Topic};
 use http::HeaderValue;
 use http::header::{CONTENT_SECURITY_POLICY, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
 
-use crate::blocking_query::read;
-use crate::input::{clip, index};
-use crate::question::{Answer, BlockingQuery, SeeRow, StreamedQuery};
-use crate::reply::{Failure, Response, encode, json};
-use crate::request::Call;
-use crate::response_body::ResponseBody;
-use crate::route::{self, Route};
-use crate::route_schema::*;
+use crate::guard::input::{clip, index};
+use crate::query::{Answer, Query, SeeRow};
+use crate::request::call::Call;
+use crate::response::body::ResponseBody;
+use crate::response::reply::{Failure, Response, encode, json};
+use crate::route::schema::*;
+use crate::route::{self, Route, query};
 
-pub(crate) const ROUTES: &[Route] = &[Route {
-    path: "/v1/kv/",
-    operations: &[
-        route::get("Read a key, or all keys with a prefix", |call| Box::pin(get(call)))
-            .of("key")
-            .with(&[READ, KEYS])
-            .returns(one_of::<Vec<KvShown>, Vec<Text>>()),
-        route::put("Write a key, optionally with a condition or a lock", |call| Box::pin(put(call)))
-            .of("key")
-            .with(&[CAS, LOCK])
-            .accepts(Body::Bytes)
-            .returns(schema_of::<bool>()),
-        route::delete("Delete a key, or all keys with a prefix", |call| Box::pin(delete(call)))
-            .of("key")
-            .with(&[CAS, RECURSE])
-            .returns(schema_of::<bool>()),
-    ],
-}];
+pub(crate) const ROUTES: &[Route] = &[
+    query("/v1/kv/{key}", "Read a key, or all keys with a prefix", get)
+        .with(&[READ, KEYS])
+        .returns(one_of::<Vec<KvShown>, Vec<Text>>()),
+    route::put("/v1/kv/{key}", "Write a key, optionally with a condition or a lock", |call| Box::pin(put(call)))
+        .with(&[CAS, LOCK])
+        .accepts(Body::Bytes)
+        .returns(schema_of::<bool>()),
+    route::delete("/v1/kv/{key}", "Delete a key, or all keys with a prefix", |call| Box::pin(delete(call)))
+        .with(&[CAS, RECURSE])
+        .returns(schema_of::<bool>()),
+];
 
 /// Rejects a key that is too long.
 pub(super) fn bounded(call: &Call<'_>) -> Result<(), Failure> {
@@ -51,69 +44,34 @@ pub(super) fn bounded(call: &Call<'_>) -> Result<(), Failure> {
     Ok(())
 }
 
-async fn get(call: &Call<'_>) -> Result<Response, Failure> {
+fn get(call: &Call<'_>, _: ReadOptions) -> Result<Query, Failure> {
     bounded(call)?;
-    let options = call.read_options()?;
-    let pretty = call.pretty();
-    let show = if call.params.has("keys") {
+    if call.params.has("keys") {
         let separator = call.params.filled("separator").or_else(|| call.params.filled("seperator")).unwrap_or("");
-        Some(Show::Keys { separator: separator.into() })
-    } else {
-        call.params.has("recurse").then_some(Show::Entries)
-    };
-    if let Some(show) = show {
-        return read(call, &options, &Tree { prefix: call.rest.into(), show, pretty }).await;
+        return Ok(Tree { prefix: call.rest.into(), show: Show::Keys { separator: separator.into() } }.query());
+    }
+    if call.params.has("recurse") {
+        return Ok(Tree { prefix: call.rest.into(), show: Show::Entries }.query());
     }
     let key = call.argument("Missing key name").map(Text::from)?;
-    read(call, &options, &One { key, raw: call.params.has("raw"), pretty }).await
+    let is_raw = call.params.has("raw");
+    let probed = key.clone();
+    let query = Query::new(vec![Topic::Key(key.clone())], move |registry, _, pretty| match registry.kv_get(&key) {
+        None => Answer::Absent,
+        Some(entry) if is_raw => Answer::Ready(Box::new(raw(&entry.value))),
+        Some(entry) => Answer::Json(encode(&[KvShown::of(entry)], pretty)),
+    });
+    let query = if is_raw { query.without_stream() } else { query.shared() };
+    Ok(query.needs(Resource::Key, call.rest, Level::Read).absent_if(move |registry| registry.kv_get(&probed).is_none()))
 }
 
-/// One key.
-#[derive(Clone)]
-struct One {
-    key: Text,
-    raw: bool,
-    pretty: bool,
-}
-
-impl BlockingQuery for One {
-    fn topics(&self) -> Vec<Topic> {
-        vec![Topic::Key(self.key.clone())]
-    }
-
-    fn index(&self, registry: &Registry) -> Index {
-        registry.kv_get(&self.key).map_or_else(|| registry.kv_index(), |entry| entry.modified)
-    }
-
-    fn is_absent(&self, registry: &Registry) -> bool {
-        registry.kv_get(&self.key).is_none()
-    }
-
-    fn key(&self) -> Option<String> {
-        (!self.raw).then(|| [if self.pretty { "key-pretty\n" } else { "key\n" }, &*self.key].concat())
-    }
-
-    fn permit(&self, access: &Access) -> Result<(), Denial> {
-        access.permit(Resource::Key, &self.key, Level::Read)
-    }
-
-    fn for_stream(&self) -> Option<StreamedQuery> {
-        // A raw value is not JSON.
-        if self.raw { None } else { Some(Arc::new(self.clone())) }
-    }
-
-    fn answer(&self, registry: &Registry, _access: &Access) -> Answer {
-        let Some(entry) = registry.kv_get(&self.key) else { return Answer::Absent };
-        if !self.raw {
-            return Answer::Json(encode(&[KvShown::of(entry)], self.pretty));
-        }
-        let mut response = Response::new(ResponseBody::Whole(entry.value.to_vec().into()));
-        let headers = response.headers_mut();
-        headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/plain"));
-        headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
-        headers.insert(CONTENT_SECURITY_POLICY, HeaderValue::from_static("sandbox"));
-        Answer::Ready(Box::new(response))
-    }
+fn raw(value: &[u8]) -> Response {
+    let mut response = Response::new(ResponseBody::Whole(value.to_vec().into()));
+    let headers = response.headers_mut();
+    headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/plain"));
+    headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+    headers.insert(CONTENT_SECURITY_POLICY, HeaderValue::from_static("sandbox"));
+    response
 }
 
 /// All keys with a prefix.
@@ -121,7 +79,6 @@ impl BlockingQuery for One {
 struct Tree {
     prefix: Text,
     show: Show,
-    pretty: bool,
 }
 
 /// What the response contains.
@@ -133,30 +90,20 @@ enum Show {
     Keys { separator: Text },
 }
 
-impl BlockingQuery for Tree {
-    fn topics(&self) -> Vec<Topic> {
-        vec![Topic::KeyPrefix(self.prefix.clone())]
-    }
-
-    /// As in Consul, a wait for a prefix without keys ends with a change below the part of it that other keys share.
-    /// Applications rely on it: they wait for a prefix that does not exist, beside one that does.
-    fn wait_topics(&self, registry: &Registry) -> Vec<Topic> {
-        vec![Topic::KeyPrefix(registry.kv_shared_prefix(&self.prefix).into())]
-    }
-
-    fn index(&self, registry: &Registry) -> Index {
-        registry.kv_index_under(&self.prefix)
-    }
-
-    fn permit(&self, access: &Access) -> Result<(), Denial> {
-        match access.needs_key_list() {
-            true => access.permit(Resource::Key, &self.prefix, Level::List),
-            false => Ok(()),
-        }
-    }
-
-    fn for_stream(&self) -> Option<StreamedQuery> {
-        Some(Arc::new(self.clone()))
+impl Tree {
+    fn query(self) -> Query {
+        let prefix = self.prefix.clone();
+        let tree = self.clone();
+        let topics = vec![Topic::KeyPrefix(prefix.clone())];
+        Query::new(topics, move |registry, access, pretty| tree.answer(registry, access, pretty))
+            .needs(Resource::Key, &prefix, Level::List)
+            // As in Consul, a wait for a prefix without keys ends with a change below the part of it that other keys
+            // share. Applications rely on it: they wait for a prefix that does not exist, beside one that does.
+            .woken_by(move |registry| vec![Topic::KeyPrefix(registry.kv_shared_prefix(&prefix).into())])
+            .with_rows(move |registry, access, since, see| match since {
+                None => self.rows(registry, access, see),
+                Some(index) => self.rows_since(index, registry, access, see),
+            })
     }
 
     fn rows(&self, registry: &Registry, access: &Access, see: &mut SeeRow<'_>) -> bool {
@@ -182,7 +129,7 @@ impl BlockingQuery for Tree {
         true
     }
 
-    fn answer(&self, registry: &Registry, access: &Access) -> Answer {
+    fn answer(&self, registry: &Registry, access: &Access, pretty: bool) -> Answer {
         let mut entries = registry
             .kv_under(&self.prefix)
             .filter(|entry| access.allows(Resource::Key, &entry.key, Level::Read))
@@ -190,15 +137,15 @@ impl BlockingQuery for Tree {
         let nothing = entries.peek().is_none();
         let body = match &self.show {
             // As in Consul, only the list of all keys may be empty; otherwise the response is 404.
-            Show::Keys { .. } if self.prefix.is_empty() && nothing => encode::<[&str]>(&[], self.pretty),
+            Show::Keys { .. } if self.prefix.is_empty() && nothing => encode::<[&str]>(&[], pretty),
             _ if nothing => return Answer::Absent,
-            Show::Entries => encode(&entries.map(|entry| KvShown::of(entry)).collect::<Vec<_>>(), self.pretty),
+            Show::Entries => encode(&entries.map(|entry| KvShown::of(entry)).collect::<Vec<_>>(), pretty),
             Show::Keys { separator } if separator.is_empty() => {
-                encode(&entries.map(|entry| &*entry.key).collect::<Vec<_>>(), self.pretty)
+                encode(&entries.map(|entry| &*entry.key).collect::<Vec<_>>(), pretty)
             }
             Show::Keys { separator } => {
                 let cut = entries.map(|entry| cut(&entry.key, self.prefix.len(), separator));
-                encode(&cut.collect::<BTreeSet<_>>(), self.pretty)
+                encode(&cut.collect::<BTreeSet<_>>(), pretty)
             }
         };
         Answer::Json(body)

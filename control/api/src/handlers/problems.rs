@@ -10,17 +10,16 @@ use callboard_node::problems::{Hidden, Problem, Report, Source, gather, judge};
 use futures_util::future::BoxFuture;
 
 use crate::api::Api;
-use crate::reply::{Failure, Response, json};
-use crate::request::Call;
-use crate::route::{Route, get};
-use crate::route_schema::schema_of;
+use crate::request::call::Call;
+use crate::response::reply::{Failure, Response, json};
+use crate::route::schema::schema_of;
+use crate::route::{Mark, Route, get};
 
-pub(crate) const ROUTES: &[Route] = &[Route {
-    path: "/v1/status/problems",
-    operations: &[get("List what needs attention, with causes and remedies", |call| Box::pin(list(call)))
+pub(crate) const ROUTES: &[Route] =
+    &[get("/v1/status/problems", "List what needs attention, with causes and remedies", |call| Box::pin(list(call)))
         .returns(schema_of::<Problems>())
-        .extension()],
-}];
+        .marked(Mark::Extension)
+        .of_status()];
 
 /// What needs attention.
 #[derive(serde::Serialize, schemars::JsonSchema)]
@@ -44,7 +43,7 @@ impl Source for OwnApi<'_> {
     async fn fetch(&self, target: Target) -> Result<Result<http::Response<Bytes>, String>, Infallible> {
         let cluster = &self.api.cluster;
         if target.as_str().starts_with("/v1/connect/ca/")
-            && !cluster.observes()
+            && !cluster.is_client_agent()
             && cluster.registry().ca_active().is_none()
         {
             // The read would create the CA.
@@ -69,8 +68,9 @@ async fn list(call: &Call<'_>) -> Result<Response, Failure> {
 
 /// All problems, if this node reports them: as the leader, or as a server without one.
 pub(super) async fn for_metrics(api: Arc<Api>) -> Option<Arc<[Problem]>> {
-    let (cluster, own) = (&api.cluster, Arc::clone(&api));
-    let lacks_leader = !cluster.is_agent() && !cluster.is_diverged() && cluster.leader_address().is_empty();
+    let cluster = &api.cluster;
+    let own = Arc::clone(&api);
+    let lacks_leader = cluster.is_server() && !cluster.is_diverged() && cluster.leader_address().is_empty();
     if !cluster.is_leader() && !lacks_leader {
         return None;
     }

@@ -9,39 +9,30 @@ use callboard_cluster::acl::Access;
 use callboard_proto::Instance;
 use callboard_proto::acl::{Level, Resource};
 
-use crate::input::clip;
-use crate::reply::{Failure, Response, json, mark_filtered};
-use crate::request::Call;
-use crate::route::{Route, get, ready};
-use crate::route_schema::*;
-use crate::row_filter::can_read_instance;
+use crate::guard::input::clip;
+use crate::read::row_filter::can_read_instance;
+use crate::request::call::Call;
+use crate::response::reply::{Failure, Response};
+use crate::route::schema::*;
+use crate::route::{Mark, Route, get, ready};
 
 const PORT: &[Parameter] = &[parameter("port", "The HTTP or HTTPS port of the agents; default 8501", Value::Text)];
 
 pub(crate) const ROUTES: &[Route] = &[
-    Route {
-        path: "/v1/prometheus/agents",
-        operations: &[get("List the client agents as scrape targets", |call| ready(agents(call)))
-            .with(&[PORT])
-            .returns(schema_of::<Vec<TargetGroup>>())
-            .extension()],
-    },
-    Route {
-        path: "/v1/prometheus/sidecars",
-        operations: &[get("List the admin ports of sidecars as scrape targets", |call| {
-            Box::pin(instances(call, admin_port))
-        })
+    get("/v1/prometheus/agents", "List the client agents as scrape targets", |call| ready(agents(call)))
+        .with(&[PORT])
+        .returns(schema_of::<Vec<TargetGroup>>())
+        .marked(Mark::Extension),
+    get("/v1/prometheus/sidecars", "List the admin ports of sidecars as scrape targets", |call| {
+        Box::pin(instances(call, admin_port))
+    })
+    .with(&[MODES, TAGS])
+    .returns(schema_of::<Vec<TargetGroup>>())
+    .marked(Mark::Extension),
+    get("/v1/prometheus/services", "List instances as scrape targets", |call| Box::pin(instances(call, service_port)))
         .with(&[MODES, TAGS])
         .returns(schema_of::<Vec<TargetGroup>>())
-        .extension()],
-    },
-    Route {
-        path: "/v1/prometheus/services",
-        operations: &[get("List instances as scrape targets", |call| Box::pin(instances(call, service_port)))
-            .with(&[MODES, TAGS])
-            .returns(schema_of::<Vec<TargetGroup>>())
-            .extension()],
-    },
+        .marked(Mark::Extension),
 ];
 
 /// Targets with the same labels.
@@ -58,7 +49,8 @@ fn agents(call: &Call<'_>) -> Result<Response, Failure> {
     let port = call.params.filled("port").unwrap_or("8501");
     let invalid = || Failure::BadRequest(format!("Invalid port {:?}; accepted: 1 to 65535", clip(port)));
     let port = port.parse().ok().filter(|port| *port > 0).ok_or_else(invalid)?;
-    let (access, members) = (call.access()?, call.api.cluster.members());
+    let access = call.access()?;
+    let members = call.api.cluster.members();
     let groups = members
         .iter()
         .filter(|member| !member.info.is_server() && member.status != MemberStatus::Left)
@@ -73,7 +65,7 @@ fn agents(call: &Call<'_>) -> Result<Response, Failure> {
 /// `target` returns the address to scrape for an instance and its host, if there is one.
 async fn instances(call: &Call<'_>, target: fn(&Instance, &str) -> Option<String>) -> Result<Response, Failure> {
     let options = call.read_options()?;
-    let registry = call.api.cluster.query_within(options.consistency, options.max_stale).await?.registry;
+    let registry = call.view(&options).await?.registry;
     let access = call.access_in(&registry)?;
     let mut groups = Vec::new();
     for node in registry.nodes() {
@@ -113,9 +105,5 @@ fn address(host: &str, port: u16) -> String {
 }
 
 fn respond(call: &Call<'_>, access: &Access, groups: &[TargetGroup]) -> Response {
-    let mut response = json(&groups, call.pretty());
-    if access.left_out() {
-        mark_filtered(&mut response);
-    }
-    response
+    call.filtered(&groups, access)
 }

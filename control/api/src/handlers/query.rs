@@ -1,7 +1,5 @@
 //! `/v1/query…`: prepared queries.
 
-use std::sync::Arc;
-
 use callboard_cluster::View;
 use callboard_cluster::acl::{Access, Secret};
 use callboard_node::catalog::service_entry;
@@ -11,56 +9,46 @@ use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::prepared::{QueryCreated, QueryExplained, QueryResult, QueryShown, ReadMeta};
 use callboard_proto::api::query::ReadOptions;
 use callboard_proto::prepared::{DEFINITION_MAX, QueryDefinition, uuid_form};
-use callboard_proto::text::Text;
 use callboard_registry::prepared_query::{Asker, has_failover, matching_instances, sort_near};
 use callboard_registry::{Command, QueryBody, QueryCommand, QueryRow, Registry, Resolved, Topic};
 use http::{HeaderValue, Method, StatusCode};
 
-use crate::blocking_query::read;
-use crate::question::{Answer, BlockingQuery, StreamedQuery};
-use crate::read_headers::{stamp, stamp_cache};
-use crate::reply::{self, Failure, Response, encode, json};
-use crate::request::Call;
-use crate::route::{Route, delete, get, post, put};
-use crate::route_schema::*;
+use crate::query::{Answer, Query};
+use crate::read::blocking::read;
+use crate::read::headers::{stamp, stamp_cache};
+use crate::request::call::Call;
+use crate::response::reply::{self, Failure, Response, encode, json};
+use crate::route::schema::*;
+use crate::route::{Mark, Route, delete, get, post, put, query};
 
 pub(crate) const ROUTES: &[Route] = &[
-    Route {
-        path: "/v1/query",
-        operations: &[
-            get("List prepared queries", |call| Box::pin(list(call)))
-                .with(&[READ])
-                .returns(schema_of::<Vec<QueryShown>>()),
-            post("Create a prepared query", |call| Box::pin(create(call)))
-                .with(&[IMPORT])
-                .accepts(schema_of::<QueryDefinition>())
-                .returns(schema_of::<QueryCreated>()),
-        ],
-    },
-    Route {
-        path: "/v1/query/",
-        operations: &[
-            get(
-                "Read a prepared query by id; with /execute or /explain at the end, run or explain it by id or name",
-                |call| Box::pin(one(call)),
-            )
-            .of("query")
-            .with(&[READ, RUN])
-            .returns(Body::Json(|generator| {
-                let all = [
-                    generator.subschema_for::<Vec<QueryShown>>(),
-                    generator.subschema_for::<QueryResult>(),
-                    generator.subschema_for::<QueryExplained>(),
-                ];
-                schemars::json_schema!({"anyOf": all})
-            })),
-            put("Replace a prepared query", |call| Box::pin(update(call)))
-                .of("query")
-                .accepts(schema_of::<QueryDefinition>())
-                .returns(Body::Empty),
-            delete("Delete a prepared query", |call| Box::pin(remove(call))).of("query").returns(Body::Empty),
-        ],
-    },
+    query("/v1/query", "List prepared queries", |_, _| Ok(Query::json(vec![Topic::Queries], list)))
+        .with(&[READ])
+        .returns(schema_of::<Vec<QueryShown>>()),
+    post("/v1/query", "Create a prepared query", |call| Box::pin(create(call)))
+        .with(&[IMPORT])
+        .accepts(schema_of::<QueryDefinition>())
+        .returns(schema_of::<QueryCreated>())
+        .marked(Mark::Referring),
+    get(
+        "/v1/query/{query}",
+        "Read a prepared query by id; with /execute or /explain at the end, run or explain it by id or name",
+        |call| Box::pin(one(call)),
+    )
+    .with(&[READ, RUN])
+    .returns(Body::Json(|generator| {
+        let all = [
+            generator.subschema_for::<Vec<QueryShown>>(),
+            generator.subschema_for::<QueryResult>(),
+            generator.subschema_for::<QueryExplained>(),
+        ];
+        schemars::json_schema!({"anyOf": all})
+    }))
+    .marked(Mark::FailsOver),
+    put("/v1/query/{query}", "Replace a prepared query", |call| Box::pin(update(call)))
+        .accepts(schema_of::<QueryDefinition>())
+        .marked(Mark::Referring),
+    delete("/v1/query/{query}", "Delete a prepared query", |call| Box::pin(remove(call))).marked(Mark::Referring),
 ];
 
 const NOT_FOUND: &str = "Query not found";
@@ -88,8 +76,8 @@ fn body(definition: &QueryDefinition) -> QueryBody {
 async fn create(call: &mut Call<'_>) -> Result<Response, Failure> {
     let mut definition = definition(call).await?;
     definition.id = call.new_id(&definition.id, "ID must be empty when creating a new prepared query")?;
-    definition.validate().map_err(|error| Failure::Refused(error.0))?;
     permit(call, &definition)?;
+    call.api.heavy(|| definition.validate()).await.map_err(|error| Failure::Refused(error.0))?;
     call.api.cluster.propose(Command::Query(QueryCommand::Create(body(&definition)))).await?;
     Ok(json(&QueryCreated { id: definition.id }, call.pretty()))
 }
@@ -111,8 +99,8 @@ async fn update(call: &mut Call<'_>) -> Result<Response, Failure> {
     let id = writable_id(call)?;
     let mut definition = definition(call).await?;
     definition.id = id;
-    definition.validate().map_err(|error| Failure::Refused(error.0))?;
     permit(call, &definition)?;
+    call.api.heavy(|| definition.validate()).await.map_err(|error| Failure::Refused(error.0))?;
     call.api.cluster.propose(Command::Query(QueryCommand::Update(body(&definition)))).await?;
     Ok(reply::empty())
 }
@@ -121,14 +109,6 @@ async fn remove(call: &Call<'_>) -> Result<Response, Failure> {
     let id = writable_id(call)?;
     call.api.cluster.propose(Command::Query(QueryCommand::Delete(id.into()))).await?;
     Ok(reply::empty())
-}
-
-/// The definitions of queries.
-#[derive(Clone)]
-struct Queries {
-    /// One query, or `None` for all.
-    id: Option<Text>,
-    pretty: bool,
 }
 
 /// A query as the caller may see it. A query without a name is not listed; it is found only by its id.
@@ -141,37 +121,8 @@ fn show(row: &QueryRow, access: &Access, by_id: bool) -> Option<QueryShown> {
     visible.then(|| QueryShown::of(definition, row.created, row.modified, manages))
 }
 
-impl BlockingQuery for Queries {
-    fn topics(&self) -> Vec<Topic> {
-        vec![Topic::Queries]
-    }
-
-    fn index(&self, registry: &Registry) -> Index {
-        registry.queries_index()
-    }
-
-    fn is_absent(&self, registry: &Registry) -> bool {
-        self.id.as_ref().is_some_and(|id| registry.query(id).is_none())
-    }
-
-    fn for_stream(&self) -> Option<StreamedQuery> {
-        Some(Arc::new(self.clone()))
-    }
-
-    fn answer(&self, registry: &Registry, access: &Access) -> Answer {
-        let shown: Vec<QueryShown> = match &self.id {
-            None => registry.queries().filter_map(|row| show(row, access, false)).collect(),
-            Some(id) => registry.query(id).and_then(|row| show(row, access, true)).into_iter().collect(),
-        };
-        match shown.is_empty() && self.id.is_some() {
-            true => Answer::Ready(Box::new(reply::text(StatusCode::NOT_FOUND, NOT_FOUND))),
-            false => Answer::Json(encode(&shown, self.pretty)),
-        }
-    }
-}
-
-async fn list(call: &Call<'_>) -> Result<Response, Failure> {
-    read(call, &call.read_options()?, &Queries { id: None, pretty: call.pretty() }).await
+fn list(registry: &Registry, access: &Access) -> Vec<QueryShown> {
+    registry.queries().filter_map(|row| show(row, access, false)).collect()
 }
 
 /// Splits the path into a query and an optional verb.
@@ -189,7 +140,9 @@ async fn one(call: &Call<'_>) -> Result<Response, Failure> {
         (query, Some(_)) => explain(call, &options, query).await,
         (id, None) => {
             let id = uuid_form(id).ok_or_else(|| Failure::NotFound(NOT_FOUND.to_owned()))?;
-            read(call, &options, &Queries { id: Some(id.into()), pretty: call.pretty() }).await
+            let find = move |registry: &Registry, access: &Access| Some([show(registry.query(&id)?, access, true)?]);
+            let missing = || Answer::text(StatusCode::NOT_FOUND, NOT_FOUND);
+            read(call, &options, Query::one(vec![Topic::Queries], find, missing)).await
         }
     }
 }
@@ -215,7 +168,7 @@ async fn execute(call: &Call<'_>, options: &ReadOptions, query: &str) -> Result<
         None => 0,
         Some(text) => text.parse().map_err(|_| Failure::BadRequest(format!("Invalid limit {text:?}: not a number")))?,
     };
-    let view = call.api.cluster.query_within(options.consistency, options.max_stale).await?;
+    let view = call.view(options).await?;
     let query = resolve(&view, query)?.query;
     let mut wanted = query.service.clone();
     wanted.connect |= call.params.has("connect");
@@ -230,7 +183,7 @@ async fn execute(call: &Call<'_>, options: &ReadOptions, query: &str) -> Result<
     });
     let mut failover = Failover { tried: 0, view: None };
     if found.is_empty() && has_failover(&wanted) {
-        if call.api.cluster.is_agent() {
+        if !call.api.cluster.is_server() {
             // Only servers have copies.
             return Err(Failure::Elsewhere(ALL.to_owned()));
         }
@@ -244,7 +197,8 @@ async fn execute(call: &Call<'_>, options: &ReadOptions, query: &str) -> Result<
         source = View { registry: copy.registry.clone(), known_leader: copy.is_live, last_contact: copy.age };
         (found, datacenter) = (copy.matching(&wanted), copy.datacenter.as_str().into());
     }
-    let (view, datacenter) = (source, &datacenter);
+    let view = source;
+    let datacenter = &datacenter;
     fastrand::shuffle(&mut found);
     let asker = Asker { agent: Some(call.asked_node()), address: call.from };
     let near = options.near.as_deref().unwrap_or(&wanted.near);
@@ -262,19 +216,16 @@ async fn execute(call: &Call<'_>, options: &ReadOptions, query: &str) -> Result<
         datacenter: datacenter.clone(),
         meta: meta(&view, options),
     };
-    let mut response = json(&result, call.pretty());
+    let mut response = call.filtered(&result, &access);
     stamp(&mut response, Index(1), &view, options);
     if options.cached {
         stamp_cache(&mut response, call);
-    }
-    if access.left_out() {
-        reply::mark_filtered(&mut response);
     }
     Ok(response)
 }
 
 async fn explain(call: &Call<'_>, options: &ReadOptions, query: &str) -> Result<Response, Failure> {
-    let view = call.api.cluster.query_within(options.consistency, options.max_stale).await?;
+    let view = call.view(options).await?;
     let found = resolve(&view, query)?;
     let access = call.access_in(&view.registry)?;
     let by_id = uuid_form(query).is_some();

@@ -13,11 +13,10 @@ use tracing::warn;
 use super::kv::exclusive;
 use crate::api::Api;
 use crate::audit_log::{AuditLine, Verdict};
-use crate::relay::ask_leader;
-use crate::reply::{Failure, Response, json, mark_filtered};
-use crate::request::{BODY_MAX, Call};
-use crate::route::{Route, delete, get, put};
-use crate::route_schema::*;
+use crate::request::call::{BODY_MAX, Call};
+use crate::response::reply::{Failure, Response, json};
+use crate::route::schema::*;
+use crate::route::{Host, Mark, Route, delete, get, put};
 
 const PATH: &str = "/v1/release/";
 /// How often the leader looks at each release.
@@ -31,34 +30,32 @@ const ACTIONS: &[Parameter] = &[
     parameter("abort", "Give all calls to the old instances", Value::Flag),
 ];
 
-pub(crate) const ROUTES: &[Route] = &[Route {
-    path: PATH,
-    operations: &[
-        get("Show the last release of a service, or all releases that are in effect", |call| Box::pin(read(call)))
-            .of("service")
-            .at_primary()
-            .returns(schema_of::<Vec<ReleaseReport>>())
-            .extension(),
-        put("Start or change the release of a service", |call| Box::pin(write(call, Method::PUT)))
-            .of("service")
-            .at_primary()
-            .with(&[ACTIONS])
-            .accepts(maybe::<ReleasePlan>())
-            .returns(schema_of::<ReleaseReport>())
-            .extension(),
-        delete("Remove a release from the rules of a service", |call| Box::pin(write(call, Method::DELETE)))
-            .of("service")
-            .at_primary()
-            .returns(schema_of::<bool>())
-            .extension(),
-    ],
-}];
+pub(crate) const ROUTES: &[Route] = &[
+    get("/v1/release/{service}", "Show the last release of a service, or all releases that are in effect", |call| {
+        Box::pin(read(call))
+    })
+    .at_primary()
+    .returns(schema_of::<Vec<ReleaseReport>>())
+    .marked(Mark::Extension)
+    .on(Host::Leader),
+    put("/v1/release/{service}", "Start or change the release of a service", |call| Box::pin(write(call, Method::PUT)))
+        .at_primary()
+        .with(&[ACTIONS])
+        .accepts(maybe::<ReleasePlan>())
+        .returns(schema_of::<ReleaseReport>())
+        .marked(Mark::Extension)
+        .on(Host::Leader),
+    delete("/v1/release/{service}", "Remove a release from the rules of a service", |call| {
+        Box::pin(write(call, Method::DELETE))
+    })
+    .at_primary()
+    .returns(schema_of::<bool>())
+    .marked(Mark::Extension)
+    .on(Host::Leader),
+];
 
 async fn read(call: &mut Call<'_>) -> Result<Response, Failure> {
     call.read_options()?;
-    if !call.api.cluster.is_leader() {
-        return ask_leader(call, Method::GET).await;
-    }
     let access = call.access_in(&call.api.cluster.query(Consistency::Leader).await?.registry)?;
     let services = if call.rest.is_empty() {
         call.api.releases.services()
@@ -68,17 +65,10 @@ async fn read(call: &mut Call<'_>) -> Result<Response, Failure> {
     };
     let readable = services.iter().filter(|service| access.allows(Resource::Service, service, Level::Read));
     let reports: Vec<_> = readable.filter_map(|service| call.api.releases.report(service)).collect();
-    let mut response = json(&reports, call.pretty());
-    if access.left_out() {
-        mark_filtered(&mut response);
-    }
-    Ok(response)
+    Ok(call.filtered(&reports, &access))
 }
 
 async fn write(call: &mut Call<'_>, method: Method) -> Result<Response, Failure> {
-    if !call.api.cluster.is_leader() {
-        return ask_leader(call, method).await;
-    }
     let service = call.argument("Missing service name")?.to_owned();
     call.permit(Resource::Service, &service, Level::Write)?;
     let action = if method == Method::DELETE { Action::Clear } else { action(call).await? };

@@ -14,12 +14,12 @@ use callboard_proto::{ServiceName, spill};
 use callboard_registry::Registry;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Uri};
 
-use crate::input::clip;
-use crate::reply::{Failure, Response, json, mark_filtered};
-use crate::request::Call;
-use crate::route::{Route, get};
-use crate::route_schema::*;
-use crate::row_filter::{can_read_instance, service_name};
+use crate::guard::input::clip;
+use crate::read::row_filter::{can_read_instance, service_name};
+use crate::request::call::Call;
+use crate::response::reply::{Failure, Response};
+use crate::route::schema::*;
+use crate::route::{Mark, Route, get};
 
 const CALL: &[Parameter] = &[
     parameter("path", "The path of the call with its query; default /", Value::Text),
@@ -30,14 +30,13 @@ const CALL: &[Parameter] = &[
     parameter("without", "Leave out the instances with this ID, as if they were deregistered", Value::Texts),
 ];
 
-pub(crate) const ROUTES: &[Route] = &[Route {
-    path: "/v1/resolve/",
-    operations: &[get("Show which instances a client would call, and why", |call| Box::pin(resolve(call)))
-        .of("service")
-        .with(&[MODES, CALL])
-        .returns(schema_of::<Explanation>())
-        .extension()],
-}];
+pub(crate) const ROUTES: &[Route] =
+    &[get("/v1/resolve/{service}", "Show which instances a client would call, and why", |call| {
+        Box::pin(resolve(call))
+    })
+    .with(&[MODES, CALL])
+    .returns(schema_of::<Explanation>())
+    .marked(Mark::Extension)];
 
 async fn resolve(call: &Call<'_>) -> Result<Response, Failure> {
     let options = call.read_options()?;
@@ -50,7 +49,7 @@ async fn resolve(call: &Call<'_>) -> Result<Response, Failure> {
     let method = Method::from_bytes(method.as_bytes())
         .map_err(|_| Failure::BadRequest(format!("Invalid method {:?}", clip(method))))?;
     let headers = headers(call.params.all("header"))?;
-    let view = call.api.cluster.query_within(options.consistency, options.max_stale).await?;
+    let view = call.view(&options).await?;
     let access = call.access_in(&view.registry)?;
     access.permit(Resource::Service, service.as_str(), Level::Read)?;
     let facts = gather(call, &view.registry, &access, &service).await?;
@@ -61,11 +60,7 @@ async fn resolve(call: &Call<'_>) -> Result<Response, Failure> {
     let call_view = CallView { method: &method, uri: &uri, headers: &headers, source: None };
     let caller = Caller { call: call_view, zone: text("zone"), key: text("key") };
     let explanation = explain(facts, service.as_str(), &caller).map_err(|error| Failure::Refused(error.to_string()))?;
-    let mut response = json(&explanation, call.pretty());
-    if access.left_out() {
-        mark_filtered(&mut response);
-    }
-    Ok(response)
+    Ok(call.filtered(&explanation, &access))
 }
 
 fn headers<'a>(lines: impl Iterator<Item = &'a str>) -> Result<HeaderMap, Failure> {
@@ -101,10 +96,12 @@ async fn gather(
     let names: BTreeSet<String> = targets.chain([service.as_str().to_owned()]).collect();
     let left: Vec<&str> = call.params.all("without").collect();
     let mut instances = BTreeMap::new();
-    let (token, mut cut_off) = (call.api.acl.token_of(call.token.as_ref()), Vec::new());
+    let token = call.api.acl.token_of(call.token.as_ref());
+    let mut cut_off = Vec::new();
     for name in names {
         let (service, datacenter) = spill::split(&name);
-        let (service, mut copy) = (service_name(service)?, None);
+        let service = service_name(service)?;
+        let mut copy = None;
         if let Some(datacenter) = datacenter {
             copy = call.api.copies.read(datacenter, &service, &token).await;
             cut_off.extend(copy.as_ref().is_none_or(|copy| !copy.is_live).then(|| name.clone()));

@@ -4,68 +4,44 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use callboard_cluster::SessionHolder;
-use callboard_cluster::acl::Access;
+use callboard_proto::NodeName;
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::query::ReadOptions;
 use callboard_proto::api::session::{Session, SessionCreated, SessionRequest};
 use callboard_proto::session::SessionRow;
 use callboard_proto::text::Text;
-use callboard_proto::{Index, NodeName};
-use callboard_registry::{Command, Registry, Topic};
+use callboard_registry::{Command, Topic};
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::blocking_query::read;
 use crate::handlers::agent::presence;
-use crate::question::{Answer, BlockingQuery, StreamedQuery};
-use crate::reply::{Failure, Response, encode, json};
-use crate::request::{BODY_MAX, Call};
-use crate::route::{Route, get, put};
-use crate::route_schema::*;
-use crate::row_filter::node_name;
+use crate::query::Query;
+use crate::read::row_filter::node_name;
+use crate::request::call::{BODY_MAX, Call};
+use crate::response::reply::{Failure, Response, json};
+use crate::route::schema::*;
+use crate::route::{Mark, Right, Route, put, query};
 
 pub(crate) const ROUTES: &[Route] = &[
-    Route {
-        path: "/v1/session/create",
-        operations: &[put("Create a session", |call| Box::pin(create(call)))
-            .accepts(maybe::<SessionRequest>())
-            .returns(schema_of::<SessionCreated>())],
-    },
-    Route {
-        path: "/v1/session/destroy/",
-        operations: &[put("Delete a session", |call| Box::pin(destroy(call)))
-            .of("session")
-            .accepts(Body::Empty)
-            .returns(schema_of::<bool>())],
-    },
-    Route {
-        path: "/v1/session/renew/",
-        operations: &[put("Renew a session", |call| Box::pin(renew(call)))
-            .of("session")
-            .with(&[HOLDER])
-            .accepts(Body::Empty)
-            .returns(schema_of::<Vec<Session>>())],
-    },
-    Route {
-        path: "/v1/session/info/",
-        operations: &[get("Read a session", |call| Box::pin(info(call)))
-            .of("session")
-            .with(&[READ, LOCKS])
-            .returns(schema_of::<Vec<SessionShown>>())],
-    },
-    Route {
-        path: "/v1/session/node/",
-        operations: &[get("List the sessions of a node", |call| Box::pin(node(call)))
-            .of("node")
-            .with(&[READ, LOCKS])
-            .returns(schema_of::<Vec<SessionShown>>())],
-    },
-    Route {
-        path: "/v1/session/list",
-        operations: &[get("List sessions", |call| Box::pin(list(call)))
-            .with(&[READ, LOCKS])
-            .returns(schema_of::<Vec<SessionShown>>())],
-    },
+    put("/v1/session/create", "Create a session", |call| Box::pin(create(call)))
+        .accepts(maybe::<SessionRequest>())
+        .returns(schema_of::<SessionCreated>())
+        .needs(Right::Writing(&[Resource::Session])),
+    put("/v1/session/destroy/{session}", "Delete a session", |call| Box::pin(destroy(call)))
+        .returns(schema_of::<bool>()),
+    put("/v1/session/renew/{session}", "Renew a session", |call| Box::pin(renew(call)))
+        .with(&[HOLDER])
+        .returns(schema_of::<Vec<Session>>())
+        .marked(Mark::Routine),
+    query("/v1/session/info/{session}", "Read a session", info)
+        .with(&[READ, LOCKS])
+        .returns(schema_of::<Vec<SessionShown>>()),
+    query("/v1/session/node/{node}", "List the sessions of a node", node)
+        .with(&[READ, LOCKS])
+        .returns(schema_of::<Vec<SessionShown>>()),
+    query("/v1/session/list", "List sessions", |call, _| Ok(sessions(call, Which::All)))
+        .with(&[READ, LOCKS])
+        .returns(schema_of::<Vec<SessionShown>>()),
 ];
 
 const HOLDER: &[Parameter] = &[
@@ -152,74 +128,38 @@ fn session_id(call: &Call<'_>) -> Result<Text, Failure> {
 }
 
 /// A selection of sessions.
-#[derive(Clone)]
-struct Sessions {
-    which: Which,
-    locks: bool,
-    pretty: bool,
-}
-
-#[derive(Clone)]
 enum Which {
     All,
     On(NodeName),
     One(Text),
 }
 
-impl BlockingQuery for Sessions {
-    fn topics(&self) -> Vec<Topic> {
-        let keys = self.locks.then(|| Topic::KeyPrefix(Text::default()));
-        [Topic::Sessions].into_iter().chain(keys).collect()
-    }
-
-    fn index(&self, registry: &Registry) -> Index {
-        let locks = if self.locks { registry.kv_index() } else { Index::ZERO };
-        registry.sessions_index().max(locks)
-    }
-
-    fn is_absent(&self, registry: &Registry) -> bool {
-        matches!(&self.which, Which::One(id) if registry.session(id).is_none())
-    }
-
-    fn for_stream(&self) -> Option<StreamedQuery> {
-        Some(Arc::new(self.clone()))
-    }
-
-    fn answer(&self, registry: &Registry, access: &Access) -> Answer {
+fn sessions(call: &Call<'_>, which: Which) -> Query {
+    let locks = call.params.has("locks");
+    let topics = [Topic::Sessions].into_iter().chain(locks.then(|| Topic::KeyPrefix(Text::default()))).collect();
+    Query::json(topics, move |registry, access| -> Vec<SessionShown> {
         let locked = |session: &SessionRow| {
             let keys = registry.locked_by(&session.id);
             keys.filter(|key| access.allows(Resource::Key, key, Level::Read)).cloned().collect()
         };
         let show = |session: &Arc<SessionRow>| {
-            access.allows(Resource::Session, session.node.as_str(), Level::Read).then(|| SessionShown {
-                session: Session::of(session),
-                locked_keys: self.locks.then(|| locked(session)),
-            })
+            access
+                .allows(Resource::Session, session.node.as_str(), Level::Read)
+                .then(|| SessionShown { session: Session::of(session), locked_keys: locks.then(|| locked(session)) })
         };
-        let sessions: Vec<SessionShown> = match &self.which {
+        match &which {
             Which::All => registry.sessions().filter_map(show).collect(),
             Which::On(node) => registry.sessions_on(node).filter_map(show).collect(),
             Which::One(id) => registry.session(id).and_then(show).into_iter().collect(),
-        };
-        Answer::Json(encode(&sessions, self.pretty))
-    }
+        }
+    })
 }
 
-async fn sessions(call: &Call<'_>, options: &ReadOptions, which: Which) -> Result<Response, Failure> {
-    read(call, options, &Sessions { which, locks: call.params.has("locks"), pretty: call.pretty() }).await
+fn node(call: &Call<'_>, _: ReadOptions) -> Result<Query, Failure> {
+    Ok(sessions(call, Which::On(node_name(call.argument("Missing node name")?)?)))
 }
 
-async fn list(call: &Call<'_>) -> Result<Response, Failure> {
-    sessions(call, &call.read_options()?, Which::All).await
-}
-
-async fn node(call: &Call<'_>) -> Result<Response, Failure> {
-    let options = call.read_options()?;
-    let name = node_name(call.argument("Missing node name")?)?;
-    sessions(call, &options, Which::On(name)).await
-}
-
-async fn info(call: &Call<'_>) -> Result<Response, Failure> {
-    let options = call.read_options()?;
-    sessions(call, &options, Which::One(session_id(call)?)).await
+fn info(call: &Call<'_>, _: ReadOptions) -> Result<Query, Failure> {
+    let id = session_id(call)?;
+    Ok(sessions(call, Which::One(id.clone())).absent_if(move |registry| registry.session(&id).is_none()))
 }

@@ -18,23 +18,26 @@ use tokio::runtime::Handle;
 use tracing::{info, warn};
 
 use crate::api::Api;
-use crate::read_headers::stamp;
-use crate::reply::{self, Failure, Response};
-use crate::request::Call;
-use crate::request_body::RequestBody;
-use crate::route::{Route, get, put};
-use crate::route_schema::{Body, MODES};
-use crate::transfer::{self, PieceReader};
+use crate::read::headers::stamp;
+use crate::request::body::RequestBody;
+use crate::request::call::Call;
+use crate::request::transfer::{self, PieceReader};
+use crate::response::reply::{self, Failure, Response};
+use crate::route::schema::{Body, MODES};
+use crate::route::{Host, Mark, Right, Route, get, put};
 
-pub(crate) const ROUTES: &[Route] = &[Route {
-    path: "/v1/snapshot",
-    operations: &[
-        get("Save the registry as an archive", |call| Box::pin(save(call))).with(&[MODES]).returns(Body::Bytes),
-        put("Replace the registry by the contents of an archive", |call| Box::pin(restore(call)))
-            .accepts(Body::Bytes)
-            .returns(Body::Empty),
-    ],
-}];
+pub(crate) const ROUTES: &[Route] = &[
+    get("/v1/snapshot", "Save the registry as an archive", |call| Box::pin(save(call)))
+        .with(&[MODES])
+        .returns(Body::Bytes)
+        .marked(Mark::Archive)
+        .needs(Right::Global(Resource::Acl, Level::Write)),
+    put("/v1/snapshot", "Replace the registry by the contents of an archive", |call| Box::pin(restore(call)))
+        .accepts(Body::Bytes)
+        .on(Host::Server)
+        .marked(Mark::Archive)
+        .needs(Right::Global(Resource::Acl, Level::Write)),
+];
 
 impl From<SnapshotError> for Failure {
     fn from(error: SnapshotError) -> Failure {
@@ -44,9 +47,9 @@ impl From<SnapshotError> for Failure {
 
 async fn save(call: &Call<'_>) -> Result<Response, Failure> {
     let options = call.read_options()?;
-    call.permit(Resource::Acl, "", Level::Write)?;
-    let view = call.api.cluster.query_within(options.consistency, options.max_stale).await?;
-    let (registry, index) = (view.registry.clone(), view.registry.index());
+    let view = call.view(&options).await?;
+    let registry = view.registry.clone();
+    let index = view.registry.index();
     let write = if call.is_go_client { snapshot::write_for_consul } else { snapshot::write };
     let mut response = Response::new(transfer::written_by(move |to| {
         let written = write(&registry, VERSION, to);
@@ -62,7 +65,6 @@ async fn save(call: &Call<'_>) -> Result<Response, Failure> {
 }
 
 async fn restore(call: &mut Call<'_>) -> Result<Response, Failure> {
-    call.permit(Resource::Acl, "", Level::Write)?;
     let api = call.api.shared()?;
     check_size(&api.cluster, call.body.as_ref().and_then(RequestBody::length).unwrap_or(0))?;
     transfer::upload(call.body.as_mut(), |pieces| async move {
@@ -89,7 +91,8 @@ fn check_size(cluster: &Cluster, size: u64) -> Result<(), Failure> {
 
 /// Sends the state to the log while it arrives. It replaces the registry only after the whole archive has been verified.
 fn restore_from(api: &Api, archive: &mut dyn Read) -> Result<(), Failure> {
-    let (runtime, cluster) = (Handle::current(), &api.cluster);
+    let runtime = Handle::current();
+    let cluster = &api.cluster;
     let mut begun = None;
     let read = snapshot::read(archive, |size, state| {
         check_size(cluster, size)?;
@@ -129,7 +132,8 @@ fn next_piece(state: &mut dyn Read) -> Result<Piece, SnapshotError> {
 
 /// Registers this node again: the archive may come from a cluster that does not know it.
 async fn register_again(api: &Api) -> Result<(), Failure> {
-    let (cluster, own) = (&api.cluster, api.identity.registration());
+    let cluster = &api.cluster;
+    let own = api.identity.registration();
     let registry = cluster.registry();
     let node = &own.node;
     if registry.node(&node.name).is_some_and(|known| known.id != node.id)
@@ -137,7 +141,9 @@ async fn register_again(api: &Api) -> Result<(), Failure> {
     {
         // The archive contains another node with this name. Mark it as failed, so that its sessions end and the name is
         // free.
-        let (node, id, status) = (node.name.clone(), alive.id.clone(), CheckStatus::Critical);
+        let node = node.name.clone();
+        let id = alive.id.clone();
+        let status = CheckStatus::Critical;
         let output = "Agent not live or unreachable".into();
         cluster.propose(Command::UpdateCheck { node, id, status, output }).await?;
     }

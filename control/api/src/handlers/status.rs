@@ -4,51 +4,44 @@ use std::time::Duration;
 
 use callboard_cluster::tls::first_to_expire;
 use callboard_node::problems;
-use callboard_proto::acl::{Level, Resource};
+use callboard_proto::acl::Level;
 use callboard_proto::api::query::Consistency;
 use http::HeaderValue;
 use http::header::CONTENT_TYPE;
 
 use crate::api::Api;
-use crate::reply::{self, Failure, Response};
-use crate::request::Call;
-use crate::response_body::ResponseBody;
-use crate::route::{Route, get, ready};
-use crate::route_schema::*;
+use crate::request::call::Call;
+use crate::response::body::ResponseBody;
+use crate::response::reply::{self, Failure, Response};
+use crate::route::schema::*;
+use crate::route::{Mark, Right, Route, get, ready};
 
 /// How long a ready node may take to catch up. Probes of Kubernetes give up after one second.
 const CATCH_UP_MAX: Duration = Duration::from_millis(900);
 
 pub(crate) const ROUTES: &[Route] = &[
-    Route {
-        path: "/v1/status/leader",
-        operations: &[get("Show the address of the leader", |call| ready(leader(call))).returns(schema_of::<String>())],
-    },
-    Route {
-        path: "/v1/status/peers",
-        operations: &[
-            get("List the addresses of the voters", |call| ready(peers(call))).returns(schema_of::<Vec<String>>())
-        ],
-    },
-    Route {
-        path: "/v1/status/ready",
-        operations: &[get("Tell whether this node knows a leader and has caught up", |call| Box::pin(readiness(call)))
-            .returns(schema_of::<Readiness>())
-            .also(&["503"])
-            .extension()],
-    },
-    Route {
-        path: "/metrics",
-        operations: &[get("Show this node's metrics as Prometheus text", |call| Box::pin(metrics(call)))
-            .local()
-            .returns(Body::Text)],
-    },
-    Route {
-        path: "/ui/",
-        operations: &[get("The web console", |call| ready(console(call)))
-            .local()
-            .returns(Body::Free("an HTML page or one of its files"))],
-    },
+    get("/v1/status/leader", "Show the address of the leader", |call| ready(leader(call)))
+        .returns(schema_of::<String>())
+        .of_status(),
+    get("/v1/status/peers", "List the addresses of the voters", |call| ready(peers(call)))
+        .returns(schema_of::<Vec<String>>())
+        .of_status(),
+    get("/v1/status/ready", "Tell whether this node knows a leader and has caught up", |call| {
+        Box::pin(readiness(call))
+    })
+    .returns(schema_of::<Readiness>())
+    .also(&["503"])
+    .marked(Mark::Extension)
+    .of_status(),
+    get("/metrics", "Show this node's metrics as Prometheus text", |call| Box::pin(metrics(call)))
+        .local()
+        .returns(Body::Text)
+        .of_status()
+        .needs(Right::Agent(Level::Read)),
+    get("/ui/{name}", "The web console", |call| ready(console(call)))
+        .local()
+        .returns(Body::Free("an HTML page or one of its files"))
+        .of_status(),
 ];
 
 /// Whether a node is ready for clients.
@@ -105,11 +98,10 @@ fn peers(call: &Call<'_>) -> Result<Response, Failure> {
 }
 
 async fn metrics(call: &Call<'_>) -> Result<Response, Failure> {
-    call.permit(Resource::Agent, call.api.identity.node_name.as_str(), Level::Read)?;
     call.api.telemetry.set_presences(call.api.checks.presences());
-    let datacenters = match call.api.cluster.is_agent() {
-        true => Vec::new(),
-        false => callboard_node::datacenter_report::report(&call.api.copies, &call.api.replication),
+    let datacenters = match call.api.cluster.is_server() {
+        false => Vec::new(),
+        true => callboard_node::datacenter_report::report(&call.api.copies, &call.api.replication),
     };
     let found = super::problems::for_metrics(call.api.shared()?).await;
     let expiry = first_to_expire(&call.api.certificates).map(|certificate| certificate.not_after);

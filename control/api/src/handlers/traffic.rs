@@ -7,13 +7,11 @@ use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::traffic::{INTERVAL_MS, TrafficReceipt, TrafficSummary};
 use callboard_proto::{InstanceId, NodeName};
 use callboard_registry::Registry;
-use http::Method;
 
-use crate::relay::ask_leader;
-use crate::reply::{Failure, Response, json, mark_filtered};
-use crate::request::{BODY_MAX, Call};
-use crate::route::{Route, get, put};
-use crate::route_schema::*;
+use crate::request::call::{BODY_MAX, Call};
+use crate::response::reply::{Failure, Response, json};
+use crate::route::schema::*;
+use crate::route::{Host, Mark, Right, Route, get, put, ready};
 
 const SELECTION: &[Parameter] = &[
     parameter("service", "Only the calls to this service, with its endpoints", Value::Text),
@@ -27,69 +25,55 @@ const TIMELINE: &[Parameter] = &[
 ];
 
 pub(crate) const ROUTES: &[Route] = &[
-    Route {
-        path: "/v1/traffic",
-        operations: &[
-            get("Show rates, errors, latency and ejections by caller and service", |call| Box::pin(read(call)))
-                .with(&[SELECTION])
-                .returns(schema_of::<TrafficReport>())
-                .extension(),
-            put("Report the calls of a process", |call| Box::pin(write(call)))
-                .accepts(schema_of::<TrafficSummary>())
-                .returns(schema_of::<TrafficReceipt>())
-                .extension(),
-        ],
-    },
-    Route {
-        path: "/v1/traffic/timeline",
-        operations: &[get("Show the last hour of the calls to a service, by instance", |call| {
-            Box::pin(timeline(call))
-        })
-        .with(&[TIMELINE])
-        .returns(schema_of::<TimelineReport>())
-        .extension()],
-    },
+    get("/v1/traffic", "Show rates, errors, latency and ejections by caller and service", |call| ready(read(call)))
+        .with(&[SELECTION])
+        .returns(schema_of::<TrafficReport>())
+        .marked(Mark::Extension)
+        .on(Host::Leader),
+    put("/v1/traffic", "Report the calls of a process", |call| Box::pin(write(call)))
+        .accepts(schema_of::<TrafficSummary>())
+        .returns(schema_of::<TrafficReceipt>())
+        .marked(Mark::Extension)
+        .on(Host::Leader)
+        .or_else(empty_receipt)
+        .marked(Mark::Routine)
+        .needs(Right::Writing(&[Resource::Service])),
+    get("/v1/traffic/timeline", "Show the last hour of the calls to a service, by instance", |call| {
+        ready(timeline(call))
+    })
+    .with(&[TIMELINE])
+    .returns(schema_of::<TimelineReport>())
+    .marked(Mark::Extension)
+    .on(Host::Leader),
 ];
 
-async fn read(call: &mut Call<'_>) -> Result<Response, Failure> {
+fn read(call: &Call<'_>) -> Result<Response, Failure> {
     call.read_options()?;
-    if !call.api.cluster.is_leader() {
-        return ask_leader(call, Method::GET).await;
-    }
     let access = call.access()?;
-    let (now, registry) = (Instant::now(), call.api.cluster.registry());
+    let now = Instant::now();
+    let registry = call.api.cluster.registry();
     let table = call.api.traffic.lock().at(now);
     let selection = Selection { caller: call.params.filled("caller"), service: call.params.filled("service") };
     let may_read = |resource, name: &str| access.allows(resource, name, Level::Read);
     let report = report(&table, selection, now, may_read, |node, id| is_out_of_use(&registry, node, id));
-    let mut response = json(&report, call.pretty());
-    if access.left_out() {
-        mark_filtered(&mut response);
-    }
-    Ok(response)
+    Ok(call.filtered(&report, &access))
 }
 
-async fn timeline(call: &mut Call<'_>) -> Result<Response, Failure> {
+fn timeline(call: &Call<'_>) -> Result<Response, Failure> {
     call.read_options()?;
-    if !call.api.cluster.is_leader() {
-        return ask_leader(call, Method::GET).await;
-    }
     let Some(service) = call.params.filled("service") else {
         return Err(Failure::BadRequest("Missing service name: add ?service=NAME".to_owned()));
     };
     call.permit(Resource::Service, service, Level::Read)?;
-    let (access, term) = (call.access()?, call.api.cluster.leadership().borrow().term);
+    let access = call.access()?;
+    let term = call.api.cluster.leadership().borrow().term;
     let window = call.api.timelines.lock().in_term(term).window(service, Instant::now());
     let may_read = |resource, name: &str| access.allows(resource, name, Level::Read);
     let is_selected = |id: &str, node: &str| {
         call.params.filled("instance").is_none_or(|wanted| wanted == id)
             && call.params.filled("node").is_none_or(|wanted| wanted.eq_ignore_ascii_case(node))
     };
-    let mut response = json(&TimelineReport::new(&window, SystemTime::now(), may_read, is_selected), call.pretty());
-    if access.left_out() {
-        mark_filtered(&mut response);
-    }
-    Ok(response)
+    Ok(call.filtered(&TimelineReport::new(&window, SystemTime::now(), may_read, is_selected), &access))
 }
 
 fn is_out_of_use(registry: &Registry, node: &str, id: &str) -> bool {
@@ -97,18 +81,14 @@ fn is_out_of_use(registry: &Registry, node: &str, id: &str) -> bool {
     is_critical(registry, &node, &id)
 }
 
+/// After a server error, the SDK would move its watches away from a node that serves them well.
+fn empty_receipt(call: &Call<'_>) -> Response {
+    let mut receipt = TrafficReceipt::default();
+    receipt.next_ms = INTERVAL_MS;
+    json(&receipt, call.pretty())
+}
+
 async fn write(call: &mut Call<'_>) -> Result<Response, Failure> {
-    if !call.api.cluster.is_leader() {
-        return match ask_leader(call, Method::PUT).await {
-            // After a server error, the SDK would move its watches away from a node that serves them well.
-            Err(Failure::Cluster(_)) => {
-                let mut receipt = TrafficReceipt::default();
-                receipt.next_ms = INTERVAL_MS;
-                Ok(json(&receipt, call.pretty()))
-            }
-            answer => answer,
-        };
-    }
     let body = call.body(BODY_MAX).await?;
     let summary: TrafficSummary = call.decode(&body)?;
     validate(&summary).map_err(Failure::BadRequest)?;

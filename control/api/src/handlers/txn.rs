@@ -22,20 +22,19 @@ use callboard_registry::{KvCondition, KvVerb, RowVerb, TxnFault, TxnOp, TxnOutco
 use http::{HeaderName, HeaderValue, StatusCode};
 
 use super::catalog::write::{new_check, note_nested, registration, service_request};
-use crate::authorize_write::write_instance;
-use crate::reply::{self, Failure, Response};
-use crate::request::Call;
-use crate::route::{Route, put};
-use crate::route_schema::{MODES, schema_of};
+use crate::request::authorize_write::write_instance;
+use crate::request::call::Call;
+use crate::response::reply::{self, Failure, Response};
+use crate::route::schema::{MODES, schema_of};
+use crate::route::{Mark, Route, put};
 
-pub(crate) const ROUTES: &[Route] = &[Route {
-    path: "/v1/txn",
-    operations: &[put("Apply several operations atomically", |call| Box::pin(txn(call)))
+pub(crate) const ROUTES: &[Route] =
+    &[put("/v1/txn", "Apply several operations atomically", |call| Box::pin(txn(call)))
         .with(&[MODES])
         .accepts(schema_of::<Vec<TxnOpRequest>>())
         .returns(schema_of::<TxnShown>())
-        .also(&["409"])],
-}];
+        .also(&["409"])
+        .marked(Mark::Transaction)];
 
 async fn txn(call: &mut Call<'_>) -> Result<Response, Failure> {
     let options = call.read_options()?;
@@ -57,9 +56,10 @@ async fn txn(call: &mut Call<'_>) -> Result<Response, Failure> {
         return Err(Failure::TooLarge(text));
     }
     let writes = requests.iter().any(TxnOpRequest::is_write);
-    let view =
-        if writes { None } else { Some(call.api.cluster.query_within(options.consistency, options.max_stale).await?) };
-    let (mut ops, mut positions, mut faults) = (Vec::new(), Vec::new(), Vec::new());
+    let view = if writes { None } else { Some(call.view(&options).await?) };
+    let mut ops = Vec::new();
+    let mut positions = Vec::new();
+    let mut faults = Vec::new();
     for (place, request) in requests.into_iter().enumerate() {
         match operation(call, request) {
             Ok(None) => {}
@@ -230,8 +230,8 @@ fn node_operation(call: &Call<'_>, request: TxnNodeRequest) -> Result<TxnOp, Fai
 fn service_operation(call: &Call<'_>, request: TxnServiceRequest) -> Result<TxnOp, Failure> {
     let node = node_name(&request.node)?;
     let service = request.service;
-    let (written, asked) =
-        (service.service.clone(), if service.id.is_empty() { &service.service } else { &service.id });
+    let written = service.service.clone();
+    let asked = if service.id.is_empty() { &service.service } else { &service.id };
     let id = InstanceId::parse(asked).map_err(|error| InvalidRequest(format!("Invalid Service ID: {error}")))?;
     let index = Index(service.modify_index);
     let verb = verb("Service", &request.verb, index, || match service.service.is_empty() {
@@ -258,7 +258,8 @@ fn check_operation(call: &Call<'_>, request: TxnCheckRequest) -> Result<TxnOp, F
     let node = node_name(&check.node)?;
     let asked = if check.id.is_empty() { &check.name } else { &check.id };
     let id = CheckId::parse(asked).map_err(|error| InvalidRequest(format!("Invalid CheckID: {error}")))?;
-    let (index, instance) = (Index(check.modify_index), check.service_id.clone());
+    let index = Index(check.modify_index);
+    let instance = check.service_id.clone();
     let verb = verb("Check", &request.verb, index, || new_check(check, &node))?;
     let op = TxnOp::Check(node.clone(), id.clone(), verb);
     let registry = call.api.cluster.registry();

@@ -3,73 +3,50 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use callboard_cluster::acl::{Access, Denial};
+use callboard_cluster::acl::Access;
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::catalog::NodeService;
 use callboard_proto::api::health::HealthCheck;
+use callboard_proto::api::query::ReadOptions;
 use callboard_proto::text::Text;
-use callboard_proto::{Check, CheckStatus, Index, Instance, InstanceId, Node, NodeName};
+use callboard_proto::{Check, CheckStatus, Instance, InstanceId, Node};
 use callboard_registry::{Registry, Topic};
 use serde_json::{Value, json};
 
-use crate::blocking_query::read;
-use crate::question::{Answer, BlockingQuery, StreamedQuery};
-use crate::reply::{Failure, Response, encode};
-use crate::request::Call;
-use crate::route::{Route, get};
-use crate::route_schema::*;
-use crate::row_filter::{can_read_check, can_read_instance, can_read_node, node_name};
+use crate::query::{Answer, Query};
+use crate::read::row_filter::{can_read_check, can_read_instance, can_read_node, node_name};
+use crate::request::call::Call;
+use crate::response::reply::Failure;
+use crate::route::schema::*;
+use crate::route::{Route, query};
 
 pub(crate) const ROUTES: &[Route] = &[
-    Route {
-        path: "/v1/internal/ui/nodes",
-        operations: &[get("List nodes with their instances and checks", |call| Box::pin(ask(call, What::Nodes)))
-            .with(&[READ])
-            .returns(Body::Objects(NODE))],
-    },
-    Route {
-        path: "/v1/internal/ui/node/",
-        operations: &[get("Read a node with its instances and checks", |call| Box::pin(node(call)))
-            .of("node")
-            .with(&[READ])
-            .returns(Body::Object(NODE))],
-    },
-    Route {
-        path: "/v1/internal/ui/services",
-        operations: &[get("List services with the number of checks by status", |call| {
-            Box::pin(ask(call, What::Services))
-        })
+    query("/v1/internal/ui/nodes", "List nodes with their instances and checks", |_, _| {
+        Ok(Query::json(catalog(), nodes))
+    })
+    .with(&[READ])
+    .returns(Body::Objects(NODE)),
+    query("/v1/internal/ui/node/{node}", "Read a node with its instances and checks", node)
         .with(&[READ])
-        .returns(Body::Objects(SERVICE))],
-    },
-    Route {
-        path: "/v1/internal/ui/catalog-overview",
-        operations: &[get("Count nodes, services and checks by status", |call| Box::pin(ask(call, What::Overview)))
-            .with(&[READ])
-            .returns(Body::Object(OVERVIEW))],
-    },
-    Route {
-        path: "/v1/internal/ui/exported-services",
-        operations: &[get("List the services exported to peers; always empty", |call| Box::pin(none(call)))
-            .with(&[READ])
-            .returns(NOTHING)],
-    },
-    Route {
-        path: "/v1/exported-services",
-        operations: &[get("List the services exported to peers; always empty", |call| Box::pin(none(call)))
-            .with(&[READ])
-            .returns(NOTHING)],
-    },
-    Route {
-        path: "/v1/imported-services",
-        operations: &[get("List the services imported from peers; always empty", |call| Box::pin(none(call)))
-            .with(&[READ])
-            .returns(NOTHING)],
-    },
-    Route {
-        path: "/v1/peerings",
-        operations: &[get("List peers; always empty", |call| Box::pin(none(call))).with(&[READ]).returns(NOTHING)],
-    },
+        .returns(Body::Object(NODE)),
+    query("/v1/internal/ui/services", "List services with the number of checks by status", all_services)
+        .with(&[READ])
+        .returns(Body::Objects(SERVICE)),
+    query("/v1/internal/ui/catalog-overview", "Count nodes, services and checks by status", |_, _| {
+        Ok(Query::json(catalog(), overview))
+    })
+    .with(&[READ])
+    .returns(Body::Object(OVERVIEW)),
+    query("/v1/internal/ui/exported-services", "List the services exported to peers; always empty", none)
+        .with(&[READ])
+        .returns(NOTHING),
+    query("/v1/exported-services", "List the services exported to peers; always empty", none)
+        .with(&[READ])
+        .returns(NOTHING),
+    query("/v1/imported-services", "List the services imported from peers; always empty", none)
+        .with(&[READ])
+        .returns(NOTHING),
+    query("/v1/peerings", "List peers; always empty", none).with(&[READ]).returns(NOTHING),
 ];
 
 const NODE: &[Member] = &[
@@ -97,96 +74,29 @@ const SERVICE: &[Member] = &[
 const OVERVIEW: &[Member] = &[("Nodes", Kind::List), ("Services", Kind::List), ("Checks", Kind::List)];
 
 /// A list that never changes, because there are no peers. Clients wait on it as on any other.
-#[derive(Clone)]
-struct Peers {
-    pretty: bool,
+fn none(_: &Call<'_>, _: ReadOptions) -> Result<Query, Failure> {
+    Ok(Query::json(Vec::new(), |_, _| json!([])).needs(Resource::Peering, "", Level::Read))
 }
 
-async fn none(call: &Call<'_>) -> Result<Response, Failure> {
-    read(call, &call.read_options()?, &Peers { pretty: call.pretty() }).await
+fn catalog() -> Vec<Topic> {
+    vec![Topic::Nodes, Topic::Services, Topic::Checks]
 }
 
-impl BlockingQuery for Peers {
-    fn topics(&self) -> Vec<Topic> {
-        Vec::new()
-    }
-
-    fn index(&self, _registry: &Registry) -> Index {
-        Index::ZERO
-    }
-
-    fn permit(&self, access: &Access) -> Result<(), Denial> {
-        access.permit(Resource::Peering, "", Level::Read)
-    }
-
-    fn for_stream(&self) -> Option<StreamedQuery> {
-        Some(Arc::new(self.clone()))
-    }
-
-    fn answer(&self, _registry: &Registry, _access: &Access) -> Answer {
-        Answer::Json(encode::<[Value]>(&[], self.pretty))
-    }
+fn nodes(registry: &Registry, access: &Access) -> Vec<Value> {
+    registry.nodes().filter(|node| can_read_node(access, node)).map(|node| show_node(registry, access, node)).collect()
 }
 
-#[derive(Clone)]
-enum What {
-    Nodes,
-    Node(NodeName),
-    Services,
-    Overview,
-}
-
-#[derive(Clone)]
-struct Dump {
-    what: What,
-    datacenter: Text,
-    pretty: bool,
-}
-
-async fn ask(call: &Call<'_>, what: What) -> Result<Response, Failure> {
-    let question = Dump { what, datacenter: call.api.datacenter().clone(), pretty: call.pretty() };
-    read(call, &call.read_options()?, &question).await
-}
-
-async fn node(call: &Call<'_>) -> Result<Response, Failure> {
+fn node(call: &Call<'_>, _: ReadOptions) -> Result<Query, Failure> {
     let name = node_name(call.argument("Missing node name")?)?;
-    ask(call, What::Node(name)).await
+    let find = move |registry: &Registry, access: &Access| {
+        registry.node(&name).filter(|node| can_read_node(access, node)).map(|node| show_node(registry, access, node))
+    };
+    Ok(Query::one(catalog(), find, || Answer::Absent))
 }
 
-impl BlockingQuery for Dump {
-    fn topics(&self) -> Vec<Topic> {
-        vec![Topic::Nodes, Topic::Services, Topic::Checks]
-    }
-
-    fn index(&self, registry: &Registry) -> Index {
-        registry.nodes_index().max(registry.services_index()).max(registry.checks_index())
-    }
-
-    fn is_absent(&self, registry: &Registry) -> bool {
-        matches!(&self.what, What::Node(name) if registry.node(name).is_none())
-    }
-
-    fn for_stream(&self) -> Option<StreamedQuery> {
-        Some(Arc::new(self.clone()))
-    }
-
-    fn answer(&self, registry: &Registry, access: &Access) -> Answer {
-        let seen = |node: &&Arc<Node>| can_read_node(access, node);
-        let body = match &self.what {
-            What::Nodes => {
-                let nodes: Vec<Value> =
-                    registry.nodes().filter(seen).map(|node| show_node(registry, access, node)).collect();
-                encode(&nodes, self.pretty)
-            }
-            What::Node(name) => match registry.node(name).filter(seen) {
-                Some(node) => encode(&show_node(registry, access, node), self.pretty),
-                None => return Answer::Absent,
-            },
-            What::Services => encode(&services(registry, access, &self.datacenter), self.pretty),
-            What::Overview => encode(&overview(registry, access), self.pretty),
-        };
-        Answer::Json(body)
-    }
+fn all_services(call: &Call<'_>, _: ReadOptions) -> Result<Query, Failure> {
+    let datacenter = call.api.datacenter().clone();
+    Ok(Query::json(catalog(), move |registry, access| services(registry, access, &datacenter)))
 }
 
 fn show_node(registry: &Registry, access: &Access, node: &Node) -> Value {
@@ -240,9 +150,14 @@ fn checks_of<'a>(
 fn services(registry: &Registry, access: &Access, datacenter: &Text) -> Vec<Value> {
     let seen = |(node, instance): &(&Arc<Node>, &Arc<Instance>)| can_read_instance(access, node, instance);
     let found = registry.services().filter_map(|row| {
-        let (mut counts, mut instances, mut kind) = (Counts::default(), 0, Text::default());
-        let (mut tags, mut nodes, mut sources) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
-        let (mut proxied, mut gated) = (false, false);
+        let mut counts = Counts::default();
+        let mut instances = 0;
+        let mut kind = Text::default();
+        let mut tags = BTreeSet::new();
+        let mut nodes = BTreeSet::new();
+        let mut sources = BTreeSet::new();
+        let mut proxied = false;
+        let mut gated = false;
         for (node, instance) in registry.members(row).filter(seen) {
             instances += 1;
             kind = instance.kind.clone();

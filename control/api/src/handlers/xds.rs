@@ -12,10 +12,10 @@ use callboard_proto::api::meta::{FILTERED_BY_ACLS, TOKEN};
 use futures_util::future::join_all;
 use http::Request;
 
-use crate::reply::{Failure, Response, json, mark_filtered};
-use crate::request::Call;
-use crate::route::{Route, get};
-use crate::route_schema::*;
+use crate::request::call::Call;
+use crate::response::reply::{Failure, Response, json, mark_filtered};
+use crate::route::schema::*;
+use crate::route::{Mark, Route, get};
 
 const PATH: &str = "/v1/xds/rejections";
 /// How long another server may take.
@@ -23,23 +23,23 @@ const SERVER_WAIT: Duration = Duration::from_secs(2);
 
 const LOCAL: &[Parameter] = &[parameter("local", "Do not ask the other servers", Value::Flag)];
 
-pub(crate) const ROUTES: &[Route] = &[Route {
-    path: PATH,
-    operations: &[get("List the configuration that xDS clients have rejected", |call| Box::pin(read(call)))
+pub(crate) const ROUTES: &[Route] =
+    &[get("/v1/xds/rejections", "List the configuration that xDS clients have rejected", |call| Box::pin(read(call)))
         .with(&[LOCAL])
         .returns(schema_of::<RejectionReport>())
-        .extension()],
-}];
+        .marked(Mark::Extension)];
 
 async fn read(call: &mut Call<'_>) -> Result<Response, Failure> {
     call.read_options()?;
-    let (access, cluster) = (call.access()?, &call.api.cluster);
+    let access = call.access()?;
+    let cluster = &call.api.cluster;
     let mut report = RejectionReport { rejections: call.api.telemetry.xds().rejections.list(), ..Default::default() };
     // A reason can quote the rules of any service.
     report.rejections.retain(|_| access.allows(Resource::Operator, "", Level::Read));
     let mut is_filtered = access.left_out();
     if !call.params.has("local") {
-        let (members, token) = (cluster.members(), call.api.acl.token_of(call.token.as_ref()));
+        let members = cluster.members();
+        let token = call.api.acl.token_of(call.token.as_ref());
         let alive = members.iter().filter(|member| member.status == MemberStatus::Alive).map(|member| &member.info);
         let others: Vec<_> = alive.filter(|one| one.is_server() && one.name != cluster.local_member().name).collect();
         let requests: Vec<_> = others.iter().map(|server| ask(cluster, server.rpc, &token)).collect();

@@ -4,9 +4,8 @@ use clap::{Args, Subcommand};
 
 use super::keys::without_leading_slash;
 use crate::client::ClientFlags;
-use crate::confirm::Consent;
 use crate::error::{CommandResult, Failure};
-use crate::history::{History, Listing};
+use crate::history::{History, Listing, Purging};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum VersionCommand {
@@ -37,7 +36,7 @@ pub(super) enum VersionCommand {
         #[arg(long)]
         recurse: bool,
         #[command(flatten)]
-        consent: Consent,
+        which: Purging,
         #[command(flatten)]
         key: Key,
     },
@@ -63,6 +62,6 @@ pub(super) async fn run(command: VersionCommand) -> CommandResult {
             Key { client, key: key.unwrap_or_default() }.history()?.show(&listing).await
         }
         VersionCommand::Rollback { version, recurse, key } => key.history()?.roll_back(version, recurse).await,
-        VersionCommand::Purge { recurse, consent, key } => key.history()?.purge(recurse, &consent).await,
+        VersionCommand::Purge { recurse, which, key } => key.history()?.purge(recurse, &which).await,
     }
 }

@@ -150,7 +150,9 @@ fn obstacle(row: &Row, target: &RegistryContents) -> Option<String> {
         noun if noun.is_acl() && !target.has_acl => {
             Some("access control is disabled in the target, or the token may not read it".to_owned())
         }
-        RowKind::Policy => RuleSet::read(&text(&row.value.unpack(), "Rules")).err().map(|error| error.to_string()),
+        RowKind::Policy => {
+            RuleSet::read_known(&text(&row.value.unpack(), "Rules")).err().map(|error| error.to_string())
+        }
         RowKind::Key => target.holder(&row.name).map(|session| format!("locked in the target by session {session}")),
         _ => None,
     }

@@ -124,6 +124,15 @@ impl Access {
         }
     }
 
+    /// Checks that an action is allowed on at least one resource of these kinds.
+    ///
+    /// # Errors
+    /// Names the caller and the first kind.
+    pub fn permit_any(&self, kinds: &[Resource], level: Level) -> Result<(), Denial> {
+        let may = |kind: &Resource| self.rights.as_ref().is_none_or(|rights| rights.authority.allows_any(*kind, level));
+        if kinds.iter().any(may) { Ok(()) } else { Err(self.denial(kinds[0], "", level)) }
+    }
+
     fn denial(&self, resource: Resource, name: &str, level: Level) -> Denial {
         let accessor = self.rights.as_ref().map_or_else(|| ANONYMOUS.into(), |rights| rights.accessor.clone());
         Denial { accessor, resource, name: name.into(), level }

@@ -256,12 +256,6 @@ impl Acl {
         self.tokens.0.read().get(TokenUse::ConfigFileRegistration).map(|token| token.reveal().clone())
     }
 
-    /// The hashes of all tokens of this node.
-    #[must_use]
-    pub fn own_tokens(&self) -> Vec<SecretHash> {
-        self.tokens.hashes()
-    }
-
     /// Whether a request without a token may do more than the anonymous token allows: access control is off, allows by
     /// default, or this node has a default token.
     #[must_use]
@@ -487,7 +481,7 @@ impl Acl {
             _ => {}
         }
         let place = (policy.hash.clone(), policy.modified);
-        self.read.get_or_insert_with(&place, || RuleSet::read(&policy.rules).map(Arc::new))
+        self.read.get_or_insert_with(&place, || RuleSet::read_known(&policy.rules).map(|(rules, _)| Arc::new(rules)))
     }
 
     /// The permissions of the recovery token, for operators when no other token works.

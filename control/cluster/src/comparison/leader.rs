@@ -12,8 +12,8 @@ use tracing::{debug, error, warn};
 use super::member::{PATH, RELEASE, Report, Request};
 use super::verdict::{Verdict, verdict};
 use crate::handle::Cluster;
-use crate::log_entry;
 use crate::rpc::{decode, encode};
+use crate::write::log_entry;
 
 /// The time between two comparisons while all registries are equal.
 const INTERVAL: Duration = Duration::from_secs(60);

@@ -4,4 +4,5 @@
 
 pub(crate) mod leader;
 pub(crate) mod member;
+pub(crate) mod state_hash;
 mod verdict;

@@ -4,6 +4,7 @@
 //! nodes connect. Delivery is best effort, so nothing durable is sent this way. Round-trip times measured here give each
 //! node its network coordinate. [`Gossip`] is the handle; no type of foca is visible outside this module.
 
+pub(crate) mod allowed_networks;
 mod broadcast;
 mod coordinate_probe;
 mod error;

@@ -22,7 +22,7 @@ use tracing::{debug, warn};
 use super::connection::{CONNECTION_WINDOW, Cause, LinkBody, STREAM_WINDOW, Until, whole_body};
 use super::greeting::{self, GREETING_MAX, Greeting};
 use super::handle::{Links, REQUESTS_MAX};
-use crate::access_control::AgentResponse;
+use crate::agent::access_control::AgentResponse;
 use crate::client_connections::ClientConnections;
 use crate::descriptors::{Descriptor, Purpose};
 use crate::rpc::refusals::Refusals;

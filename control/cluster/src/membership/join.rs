@@ -61,7 +61,7 @@ pub(crate) async fn rejoin_known_peers(cluster: Cluster, mut members: Vec<Socket
 }
 
 fn is_alone(cluster: &Cluster) -> bool {
-    let (own, observes) = (cluster.node_id(), cluster.observes());
+    let (own, observes) = (cluster.node_id(), cluster.is_client_agent());
     let is_of_use = |member: &Member| member.info.raft_id != own && (!observes || member.info.is_server());
     !cluster.is_leaving() && !cluster.members().iter().any(|member| member.is_up() && is_of_use(member))
 }
@@ -123,7 +123,7 @@ async fn join_any(cluster: &Cluster, addresses: &[String]) -> Result<(), JoinErr
     for address in addresses {
         match cluster.gossip.join(address).await {
             // A client agent follows the cluster that it finds first; the others may be of another one.
-            Ok(()) if cluster.observes() => return Ok(()),
+            Ok(()) if cluster.is_client_agent() => return Ok(()),
             Ok(()) => joined = true,
             Err(error @ JoinError::Duplicate { .. }) => return Err(error),
             Err(error) => last = Some(error),

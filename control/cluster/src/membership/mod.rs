@@ -14,5 +14,6 @@ pub(crate) mod join;
 pub(crate) mod known_members;
 pub(crate) mod leave;
 pub(crate) mod reconcile;
+pub(crate) mod recovery;
 pub(crate) mod server_info;
 pub(crate) mod servers;

@@ -18,14 +18,15 @@ use super::wire::{
     AGENT, CommittedWrite, LOG_INDEX, LeaderRequest, LeaderResponse, NO_QUORUM, PARTIES, Parties, ReadGuarantee,
     RequestError, TOKEN, decode, encode,
 };
-use crate::access_control::Agent;
 use crate::acl::Secret;
+use crate::agent::access_control::Agent;
+use crate::agent::observer;
 use crate::comparison::member;
 use crate::error::Error;
 use crate::handle::Cluster;
 use crate::identity::node_uuid;
-use crate::leader_forwarding::Leader;
-use crate::{log_entry, observer};
+use crate::write::leader_forwarding::Leader;
+use crate::write::log_entry;
 
 /// The longest body of any message except a checkpoint, in bytes: a log entry has at most 4 MiB.
 const BODY_MAX: usize = 16 << 20;
@@ -128,7 +129,7 @@ async fn answer(cluster: &Cluster, handlers: &RpcHandlers, caller: &Caller, requ
     }
     let agent = agent_of(caller, request.headers());
     if is_for_servers(request.uri().path()) {
-        if cluster.observes() {
+        if cluster.is_client_agent() {
             return Err((StatusCode::CONFLICT, "this client agent keeps no copy of the log".to_owned()));
         }
         check_parties(cluster, request.headers())?;

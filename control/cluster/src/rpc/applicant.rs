@@ -20,7 +20,7 @@ use super::caller::{Caller, Role};
 use super::refusals::Refusals;
 use super::tls::RpcTls;
 use super::wire::{decode, encode};
-use crate::certificate_issuer::{CertificateIssuer, PATH};
+use crate::agent::certificate_issuer::{CertificateIssuer, PATH};
 use crate::gossip::Keyring;
 use crate::sockets::Stream;
 

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use callboard_registry::{Command, KvCondition};
 
 use super::wire::{LeaderRequest, RequestError};
-use crate::access_control::{AccessControl, Agent, NameLookup, StreamHandler};
-use crate::certificate_issuer::CertificateIssuer;
-use crate::leader_memory::{CheckTimers, LeaderMemory, SessionTimers};
+use crate::agent::access_control::{AccessControl, Agent, NameLookup, StreamHandler};
+use crate::agent::certificate_issuer::CertificateIssuer;
+use crate::write::leader_memory::{CheckTimers, LeaderMemory, SessionTimers};
 
 /// The reason for refusing a request without a handler.
 pub(super) const NOT_SERVED: &str = "this node does not serve client agents";

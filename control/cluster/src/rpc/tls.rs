@@ -16,7 +16,7 @@ use rustls::server::Acceptor;
 use tokio_rustls::{LazyConfigAcceptor, TlsConnector};
 
 use super::caller::Role;
-use crate::certificate_issuer::CertificateIssuer;
+use crate::agent::certificate_issuer::CertificateIssuer;
 use crate::sockets::Stream;
 use crate::tls::Tls;
 

@@ -12,8 +12,8 @@ use http::{HeaderName, HeaderValue};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::leader_memory::{HeartbeatOutcome, PresenceId, SessionHolder};
 use crate::membership::server_info::Health;
+use crate::write::leader_memory::{HeartbeatOutcome, PresenceId, SessionHolder};
 
 /// The first byte of every body: the format version.
 const FORMAT: u8 = 1;

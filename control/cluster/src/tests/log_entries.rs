@@ -8,8 +8,11 @@ use callboard_consensus::machine::CheckpointWriter;
 use callboard_consensus::{Committed, Machine, Options, Raft};
 use callboard_registry::{Command, KvCondition, Registry};
 
+use crate::Cluster;
+use crate::ClusterOptions;
+use crate::RpcHandlers;
 use crate::rpc::{Lane, RpcClient};
-use crate::{Cluster, ClusterOptions, RpcHandlers, log_entry};
+use crate::write::log_entry;
 
 /// Commands as release 0.3.0 put them into the log, and the state that it reached by them.
 const RELEASED: &[u8] = include_bytes!("../../../registry/src/tests/released/log.bin");

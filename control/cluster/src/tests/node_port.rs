@@ -16,12 +16,20 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
+use crate::AccessControl;
+use crate::Agent;
+use crate::AgentResponse;
+use crate::Cluster;
+use crate::ClusterOptions;
+use crate::Network;
+use crate::RpcHandlers;
+use crate::RpcTls;
 use crate::acl::AccessRules;
-use crate::observer::ExcerptRequest;
+use crate::agent::observer::ExcerptRequest;
 use crate::rpc::{InitialVoter, LeaderRequest, ReadGuarantee, encode};
 use crate::tls::issue::{AuthorityOptions, CertificateOptions, Issued, Role, authority, certificate};
 use crate::tls::{Purpose, Tls, TlsSettings};
-use crate::{AccessControl, Agent, AgentResponse, Cluster, ClusterOptions, Network, RpcHandlers, RpcTls, log_entry};
+use crate::write::log_entry;
 
 /// The name in the certificates of servers.
 const SERVER: &str = "server.dc1.consul";

@@ -8,7 +8,10 @@ use callboard_proto::{Instance, InstanceId, Node, NodeName, ServiceName};
 use callboard_registry::{ADDRESS_COMMANDS, Command, NodeUpdate, Registration};
 
 use super::node_port::Open;
-use crate::{BootstrapMode, Cluster, ClusterOptions, RpcHandlers};
+use crate::BootstrapMode;
+use crate::Cluster;
+use crate::ClusterOptions;
+use crate::RpcHandlers;
 
 /// Only a hang takes this long.
 const PATIENCE: Duration = Duration::from_secs(60);

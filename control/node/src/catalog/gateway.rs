@@ -5,7 +5,7 @@ use std::sync::Arc;
 use callboard_cluster::identity::CONSUL_SERVICE;
 use callboard_proto::api::gateway::{GatewayService, Named, WILDCARD, carried};
 use callboard_proto::config_entry::EntryKind;
-use callboard_proto::{Index, Instance, Node, ServiceName};
+use callboard_proto::{Instance, Node, ServiceName};
 use callboard_registry::{Registry, Topic};
 
 const KINDS: [EntryKind; 2] = [EntryKind::IngressGateway, EntryKind::TerminatingGateway];
@@ -16,22 +16,10 @@ pub fn topics() -> Vec<Topic> {
     KINDS.map(Topic::Config).into_iter().chain([Topic::Services]).collect()
 }
 
-/// The newest index of these topics.
-#[must_use]
-pub fn index(registry: &Registry) -> Index {
-    KINDS.into_iter().map(|kind| registry.config_index(kind)).fold(registry.services_index(), Ord::max)
-}
-
 /// The topics that can change the ingress gateways of a service.
 #[must_use]
 pub fn ingress_topics() -> Vec<Topic> {
     topics().into_iter().chain([Topic::Nodes, Topic::Checks]).collect()
-}
-
-/// The newest index of these topics.
-#[must_use]
-pub fn ingress_index(registry: &Registry) -> Index {
-    index(registry).max(registry.nodes_index()).max(registry.checks_index())
 }
 
 /// The services that a gateway carries. A wildcard in its config entry stands for every service.

@@ -6,7 +6,6 @@ use callboard_proto::text::Text;
 use callboard_proto::{CheckId, CheckStatus, Index, InstanceId, NodeName, ServiceName};
 use schemars::JsonSchema;
 use serde::{Serialize, Serializer};
-use time::OffsetDateTime;
 
 /// The kind of object that changed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
@@ -117,12 +116,8 @@ pub struct Moment(#[schemars(with = "String")] pub(super) u64);
 
 impl Serialize for Moment {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let time = OffsetDateTime::from_unix_timestamp_nanos(i128::from(self.0) * 1000);
-        let time = time.unwrap_or(OffsetDateTime::UNIX_EPOCH);
-        let (year, month, day) = (time.year(), u8::from(time.month()), time.day());
-        let (hour, minute, second, milli) = time.to_hms_milli();
-        serializer
-            .collect_str(&format_args!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{milli:03}Z"))
+        let time = std::time::UNIX_EPOCH + std::time::Duration::from_micros(self.0);
+        serializer.collect_str(&humantime::format_rfc3339_millis(time))
     }
 }
 

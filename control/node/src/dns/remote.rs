@@ -50,7 +50,10 @@ impl Remote {
             Lookup::Address(_) | Lookup::Unknown | Lookup::OutsideDomain => false,
             Lookup::ForeignDatacenter { .. } => true,
             // Until the first contact with a leader, a name that is not found waits for it.
-            _ => self.finder.cluster.observes() || !(self.finder.acl.is_informed() || self.finder.cluster.is_agent()),
+            _ => {
+                self.finder.cluster.is_client_agent()
+                    || (!self.finder.acl.is_informed() && self.finder.cluster.is_server())
+            }
         }
     }
 
@@ -71,13 +74,15 @@ impl Remote {
             client,
         };
         let token = self.finder.acl.dns_token();
-        if !self.finder.cluster.is_agent() {
+        if self.finder.cluster.is_server() {
             let rows = self.finder.find(question, foreign, &token, options.node.as_ref()).await;
             return (rows.place != FoundIn::Unreachable).then(|| Arc::new(rows));
         }
-        let (question, lookup) = (postcard::to_allocvec(&(question, foreign)).ok()?, &(lookup, there));
+        let question = postcard::to_allocvec(&(question, foreign)).ok()?;
+        let lookup = &(lookup, there);
         for _ in 0..TRIES {
-            let (asked, rights) = (Instant::now(), self.rights());
+            let asked = Instant::now();
+            let rights = self.rights();
             let rows = self.finder.cluster.look_up(&token, &question).await;
             let rows = rows.map_err(|error| error.to_string());
             match rows.and_then(|rows| RowsByType::decode(&rows).map_err(|error| error.to_string())) {

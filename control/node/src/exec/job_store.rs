@@ -113,7 +113,7 @@ impl JobStore {
     /// # Errors
     /// See [`JobStoreError`]; nothing was written.
     pub(super) async fn job(&self) -> Result<Job, JobStoreError> {
-        if self.cluster.observes() {
+        if self.cluster.is_client_agent() {
             return self.job_at_server().await;
         }
         let registry = self.cluster.query(Consistency::Consistent).await?.registry;
@@ -134,7 +134,8 @@ impl JobStore {
 
     /// Reads the job from a server, on a client agent without a copy of the registry.
     async fn job_at_server(&self) -> Result<Job, JobStoreError> {
-        let (cluster, acl) = (&self.cluster, &self.acl);
+        let cluster = &self.cluster;
+        let acl = &self.acl;
         if !server_rows::session(cluster, acl, &self.session, 0).await?.0 {
             return Err(JobStoreError::Gone);
         }
@@ -217,7 +218,7 @@ impl JobStore {
     /// Waits until the session has ended, as far as this node knows.
     pub(super) async fn session_ended(&self) {
         let mut seen = 0;
-        while self.cluster.observes() {
+        while self.cluster.is_client_agent() {
             match server_rows::session(&self.cluster, &self.acl, &self.session, seen).await {
                 Ok((false, _)) => return,
                 Ok((true, index)) => seen = index,

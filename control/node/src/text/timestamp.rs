@@ -1,16 +1,15 @@
 //! Times in the format of Consul's API.
 
+use std::time::{Duration, UNIX_EPOCH};
+
 use callboard_proto::text::Text;
-use time::OffsetDateTime;
 
 /// Formats seconds since 1970 as RFC 3339.
 #[must_use]
 pub fn rfc3339(seconds: i64) -> Text {
-    let time = OffsetDateTime::from_unix_timestamp(seconds).unwrap_or(OffsetDateTime::UNIX_EPOCH);
-    let (date, clock) = (time.date(), time.time());
-    let (year, month, day) = (date.year(), u8::from(date.month()), date.day());
-    let (hour, minute, second) = (clock.hour(), clock.minute(), clock.second());
-    format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}Z").into()
+    // The format ends with the year 9999.
+    let since = Duration::from_secs(seconds.clamp(0, 253_402_300_799).cast_unsigned());
+    humantime::format_rfc3339_seconds(UNIX_EPOCH + since).to_string().into()
 }
 
 /// Whole seconds, as in `2m5s`.

@@ -26,15 +26,7 @@ const BATCH_MAX: usize = 256;
 
 /// Runs until `stop` is cancelled.
 pub async fn publish_verdicts(cluster: Cluster, table: Arc<Mutex<TrafficTable>>, stop: CancellationToken) {
-    let work = async {
-        while cluster.leadership_change(false).await.is_some() {
-            tokio::select! {
-                _ = cluster.leadership_change(true) => {}
-                () = as_leader(&cluster, &table) => {}
-            }
-        }
-    };
-    stop.run_until_cancelled(work).await;
+    cluster.while_leader(stop, || as_leader(&cluster, &table)).await;
 }
 
 /// Whether an instance or its node has a critical check; maintenance counts as one.
@@ -44,12 +36,15 @@ pub fn is_critical(registry: &Registry, node: &NodeName, id: &InstanceId) -> boo
 }
 
 async fn as_leader(cluster: &Cluster, table: &Mutex<TrafficTable>) {
-    let (mut verdicts, mut published, mut searched) = (Verdicts::default(), BTreeSet::new(), Index::ZERO);
+    let mut verdicts = Verdicts::default();
+    let mut published = BTreeSet::new();
+    let mut searched = Index::ZERO;
     let mut rounds = (0..ROUNDS * 6).cycle();
     loop {
         let pause = Duration::from_millis((table.lock().interval_ms() / ROUNDS).into());
         tokio::time::sleep(pause).await;
-        let (now, registry) = (Instant::now(), cluster.registry());
+        let now = Instant::now();
+        let registry = cluster.registry();
         let summaries = table.lock().at(now);
         verdicts.update(&summaries, |service| candidates(&registry, service), now);
         // Finds the checks of an earlier leader, a restore or an import.
@@ -59,7 +54,8 @@ async fn as_leader(cluster: &Cluster, table: &Mutex<TrafficTable>) {
             let found = registry.checks().filter(|check| check.id.as_str().starts_with(CALLERS_VERDICT));
             published.extend(found.map(|check| (check.node.to_string(), check.instance.to_string())));
         }
-        let (wanted, mut commands) = (verdicts.places(), Vec::new());
+        let wanted = verdicts.places();
+        let mut commands = Vec::new();
         published.extend(wanted.iter().cloned());
         published.retain(|place| {
             if commands.len() == BATCH_MAX {
@@ -91,7 +87,8 @@ fn candidates(registry: &Registry, service: &str) -> Candidates {
 
 /// The command that adds or removes the check of an instance, unless the registry is as wanted.
 fn change(registry: &Registry, (node, instance): &Place, is_wanted: bool) -> Option<Command> {
-    let (node, instance) = (NodeName::parse(node).ok()?, InstanceId::parse(instance).ok()?);
+    let node = NodeName::parse(node).ok()?;
+    let instance = InstanceId::parse(instance).ok()?;
     let id = CheckId::parse(&format!("{CALLERS_VERDICT}{instance}")).ok()?;
     if registry.check(&node, id.as_str()).is_some() == is_wanted {
         return None;

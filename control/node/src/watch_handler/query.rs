@@ -60,7 +60,8 @@ impl Type {
         let index = index.ok_or_else(|| serde_json::Error::custom("the response has no index"))?;
         let value = match self {
             _ if status == StatusCode::NOT_FOUND => Value::Null,
-            Type::Key => json!(serde_json::from_slice::<Vec<KvShown>>(body)?.first()),
+            Type::Key => json!(keys(body)?.first()),
+            Type::Keyprefix => keys(body)?.into(),
             _ => serde_json::from_slice(body)?,
         };
         Ok(Found { index, value })
@@ -155,6 +156,16 @@ impl Query {
 
 fn needed<'a>(name: &'static str, value: Option<&'a String>) -> Result<&'a str, QueryError> {
     value.map(String::as_str).filter(|text| !text.is_empty()).ok_or(QueryError::Missing(name))
+}
+
+/// Consul's handlers get `Session` also when it is empty.
+fn keys(body: &[u8]) -> serde_json::Result<Vec<Value>> {
+    let with_session = |key: &KvShown| {
+        let mut shown = json!(key);
+        shown["Session"] = json!(key.session);
+        shown
+    };
+    Ok(serde_json::from_slice::<Vec<KvShown>>(body)?.iter().map(with_session).collect())
 }
 
 /// A leading slash is no part of the key, so that the prefix `/` stands for all keys.

@@ -5,9 +5,6 @@ use callboard_proto::coordinate::Coordinate;
 use callboard_proto::text::Text;
 use serde::{Deserialize, Serialize};
 
-/// The maximum number of coordinates in one command.
-pub const COORDINATES_MAX: usize = 1024;
-
 /// The coordinate of a node.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct NodeCoordinate {

@@ -24,7 +24,7 @@ mod write;
 pub use acl::{AclCommand, AclRefusal, NewTokens, Write};
 pub use autopilot::{AutopilotCommand, AutopilotSettings, CommercialSettings};
 pub use connect::{CaRoot, CaSettings, ConnectCommand, Hidden, ROOTS_MAX};
-pub use coordinate::{COORDINATES_MAX, NodeCoordinate};
+pub use coordinate::NodeCoordinate;
 pub use decision::{DecisionCommand, DecisionVerb};
 pub use global::{GlobalKey, GlobalRow, PrimaryRow, Replicate};
 pub use kv::KvCondition;

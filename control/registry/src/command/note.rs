@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use callboard_proto::Index;
 use callboard_proto::config_entry::EntryKind;
 use callboard_proto::text::Text;
 use serde::{Deserialize, Serialize};
@@ -22,12 +23,23 @@ pub enum Note {
         /// The leader's settings.
         limits: HistoryLimits,
     },
-    /// Removes all versions but the current one.
+    /// Removes all versions but the current one, without a trace. For clusters with servers of release 0.3.1.
     Purge {
         /// The key or config entry.
         subject: Subject,
         /// Whether every subject that begins with the name is meant.
         is_prefix: bool,
+    },
+    /// Removes old versions, and records who did so.
+    PurgeBy {
+        /// The key or config entry.
+        subject: Subject,
+        /// Whether every subject that begins with the name is meant.
+        is_prefix: bool,
+        /// The versions; none stands for all but the current one.
+        versions: Vec<Index>,
+        /// The caller.
+        author: Arc<Author>,
     },
 }
 
@@ -96,6 +108,12 @@ impl Subject {
         let Subject::Config(path) = self else { return None };
         let (kind, name) = path.split_once('/')?;
         Some((kind.parse().ok()?, name))
+    }
+
+    /// The subject under which the purges of this one are kept. No config entry has its kind.
+    pub(crate) fn of_purges(&self) -> Subject {
+        let kind = if matches!(self, Subject::Key(_)) { "purged-key" } else { "purged-entry" };
+        Subject::Config(format!("{kind}/{}", self.name()).into())
     }
 
     pub(crate) fn starts_with(&self, prefix: &Subject) -> bool {

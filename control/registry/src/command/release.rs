@@ -53,7 +53,26 @@ fn number(command: &Command) -> Option<u32> {
         Command::Restore(RestoreCommand::Begin { size, .. }) => {
             (*size > RESTORE_RELEASED_MAX).then_some(ADDRESS_COMMANDS)
         }
-        _ => None,
+        Command::Register(..)
+        | Command::DeregisterNode { .. }
+        | Command::DeregisterInstance { .. }
+        | Command::DeregisterCheck { .. }
+        | Command::UpdateCheck { .. }
+        | Command::KvSet { .. }
+        | Command::KvDelete { .. }
+        | Command::KvDeletePrefix { .. }
+        | Command::ConfigSet { .. }
+        | Command::ConfigDelete { .. }
+        | Command::Connect(..)
+        | Command::SessionCreate(..)
+        | Command::SessionDestroy { .. }
+        | Command::Acl(..)
+        | Command::Txn(..)
+        | Command::Query(..)
+        | Command::Restore(..)
+        | Command::Autopilot(..)
+        | Command::SetCoordinates(..)
+        | Command::Noted(..) => None,
     }
 }
 

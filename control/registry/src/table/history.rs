@@ -1,7 +1,7 @@
 //! The versions of keys and config entries, within their limits.
 //!
-//! When the bytes run out, the heaviest user pays: the largest [`Class`], in it the largest top directory, and in that the
-//! key with the most versions loses its oldest one.
+//! When the bytes run out, the largest top directory gives way, and in it the key with the most versions loses its oldest.
+//! Keys that were only created, or were short-lived, count as one directory.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -17,10 +17,8 @@ use crate::command::{Author, HistoryLimits, Subject};
 /// What a row and a version count in addition to their contents, in bytes: roughly their memory.
 pub(crate) const ROW_OVERHEAD: u64 = 320;
 const VERSION_OVERHEAD: u64 = 160;
-/// A change within this time of the last one is a quick one.
-const QUICK: Duration = Duration::from_secs(600);
-/// The number of quick changes in a row that make a key busy.
-const BUSY_STREAK: u32 = 32;
+/// A key that is deleted within this time of its first version is short-lived.
+const SHORT_LIFE: Duration = Duration::from_secs(600);
 
 /// What a key or a config entry holds.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -61,27 +59,12 @@ impl Version {
 pub(crate) struct HistoryRow {
     /// Oldest first.
     pub(crate) versions: Vec<Arc<Version>>,
-    /// The number of quick changes in a row.
+    /// Unused; a part of the stored format.
     streak: u32,
-}
-
-/// Rows that compete for space with each other first.
-#[derive(Clone, Copy)]
-enum Class {
-    Config,
-    Changed,
-    Deleted,
-    /// Keys without an old version.
-    Created,
-    /// Keys that change all the time, or were deleted soon after a write.
-    Busy,
 }
 
 impl HistoryRow {
     pub(crate) fn push(&mut self, version: Version) {
-        let times = self.versions.last().and_then(|last| last.time()).zip(version.time());
-        let is_quick = times.is_some_and(|(last, now)| now.saturating_sub(last) < QUICK);
-        self.streak = if is_quick { self.streak.saturating_add(1) } else { 0 };
         self.versions.reserve_exact(1);
         self.versions.push(Arc::new(version));
     }
@@ -101,46 +84,59 @@ impl HistoryRow {
         ROW_OVERHEAD + subject.name().len() as u64 + self.versions.iter().map(|version| version.size()).sum::<u64>()
     }
 
-    fn class(&self, subject: &Subject) -> Class {
-        let is_deleted = self.versions.last().is_some_and(|last| last.content.is_none());
-        match subject {
-            Subject::Config(_) => Class::Config,
-            _ if self.streak >= BUSY_STREAK || is_deleted && self.streak > 0 => Class::Busy,
-            _ if is_deleted => Class::Deleted,
-            _ if self.versions.len() == 1 => Class::Created,
-            _ => Class::Changed,
+    /// When the key was deleted, if it was short-lived.
+    pub(crate) fn early_end(&self, subject: &Subject) -> Option<Duration> {
+        let end = self.versions.last().filter(|last| last.content.is_none())?.time()?;
+        let life = end.saturating_sub(self.versions.first()?.time()?);
+        (life < SHORT_LIFE && matches!(subject, Subject::Key(_))).then_some(end)
+    }
+
+    fn directory<'a>(&self, subject: &'a Subject) -> &'a str {
+        let is_only_created = self.versions.len() == 1 && matches!(subject, Subject::Key(_));
+        if is_only_created || self.early_end(subject).is_some() {
+            return "/";
         }
+        subject.name().split_once('/').map_or("", |(directory, _)| directory)
     }
 }
 
 /// A row's place in the order of eviction: its directory, the number of its versions and its last change.
 type Place = (Text, Reverse<usize>, Index, Subject);
 
-/// The rows of one class.
+/// The sizes of the directories, and the order of eviction.
 #[derive(Debug, Clone, Default)]
-struct Share {
+struct Usage {
     bytes: u64,
     directories: OrdMap<Text, u64>,
     by_size: OrdSet<(u64, Text)>,
     queue: OrdSet<Place>,
 }
 
-impl Share {
+impl Usage {
+    fn place(&self, subject: &Subject, row: &HistoryRow) -> Place {
+        let name = row.directory(subject);
+        let directory = self.directories.get_key_value(name).map_or_else(|| name.into(), |(known, _)| known.clone());
+        let changed = row.versions.last().map_or(Index::ZERO, |last| last.index);
+        (directory, Reverse(row.versions.len()), changed, subject.clone())
+    }
+
     /// Accounts for a row that is removed, added, or both.
     fn exchange(&mut self, subject: &Subject, old: Option<&HistoryRow>, new: Option<&HistoryRow>) {
-        let name = subject.name().split_once('/').map_or("", |(directory, _)| directory);
-        let directory = self.directories.get_key_value(name).map_or_else(|| name.into(), |(known, _)| known.clone());
-        let place = |row: &HistoryRow| -> Place {
-            let changed = row.versions.last().map_or(Index::ZERO, |last| last.index);
-            (directory.clone(), Reverse(row.versions.len()), changed, subject.clone())
-        };
+        let weight = |row: &HistoryRow| (row.directory(subject), row.size(subject));
+        let is_resized = old.map(weight) != new.map(weight);
         if let Some(old) = old {
-            self.queue.remove(&place(old));
+            let place = self.place(subject, old);
+            if is_resized {
+                self.resize(&place.0, 0, old.size(subject));
+            }
+            self.queue.remove(&place);
         }
-        self.queue.extend(new.map(place));
-        let [added, removed] = [new, old].map(|row| row.map_or(0, |row| row.size(subject)));
-        if added != removed {
-            self.resize(&directory, added, removed);
+        if let Some(new) = new {
+            let place = self.place(subject, new);
+            if is_resized {
+                self.resize(&place.0, new.size(subject), 0);
+            }
+            self.queue.insert(place);
         }
     }
 
@@ -169,8 +165,7 @@ impl Share {
 pub(crate) struct HistoryTable {
     pub(crate) limits: HistoryLimits,
     rows: OrdMap<Subject, Arc<HistoryRow>>,
-    /// By class.
-    shares: Arc<[Share; 5]>,
+    usage: Arc<Usage>,
 }
 
 impl HistoryTable {
@@ -179,7 +174,7 @@ impl HistoryTable {
     }
 
     pub(crate) fn bytes(&self) -> u64 {
-        self.shares.iter().map(|share| share.bytes).sum()
+        self.usage.bytes
     }
 
     /// A copy of a row; empty if there is none.
@@ -194,20 +189,13 @@ impl HistoryTable {
             Some(row) => self.rows.insert(subject.clone(), row.clone()),
             None => self.rows.remove(subject),
         };
-        let classed = [&replaced, &row].map(|row| row.as_deref().map(|row| (row.class(subject) as usize, row)));
-        for (class, share) in Arc::make_mut(&mut self.shares).iter_mut().enumerate() {
-            let [old, new] = classed.map(|row| row.filter(|(own, _)| *own == class).map(|(_, row)| row));
-            if old.is_some() || new.is_some() {
-                share.exchange(subject, old, new);
-            }
-        }
+        Arc::make_mut(&mut self.usage).exchange(subject, replaced.as_deref(), row.as_deref());
     }
 
     /// Evicts versions until the rest fits.
     pub(crate) fn fit(&mut self) {
         while self.bytes() > self.limits.bytes {
-            let largest = self.shares.iter().max_by_key(|share| share.bytes);
-            let subject = largest.and_then(Share::next_to_evict).expect("a class with bytes has a row");
+            let subject = self.usage.next_to_evict().expect("a directory with bytes has a row");
             let mut row = self.row(&subject);
             row.versions.remove(0);
             self.put(&subject, row);

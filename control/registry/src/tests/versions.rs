@@ -132,6 +132,38 @@ fn a_purged_secret_is_in_no_later_checkpoint() {
     assert_eq!(["a/1", "a/2", "b"].map(|key| values(&registry, key)), ["new", "", "1 2"]);
 }
 
+#[test]
+fn a_purge_removes_the_named_versions_and_leaves_a_trace_for_the_maximum_age() {
+    let mut registry = Registry::default();
+    for value in ["1", "2", "hunter2", "2"] {
+        put(&mut registry, 0, "a", value);
+    }
+    let subject = Subject::Key("a".into());
+    let secret = registry.versions(&subject)[2].index;
+    let author = Arc::new(Author { accessor: "ops".into(), ..Author::default() });
+    let note =
+        Note::PurgeBy { subject: subject.clone(), is_prefix: false, versions: vec![secret], author: author.clone() };
+    apply(&mut registry, Command::of_note(note));
+    trim(&mut registry, 29 * DAY, HistoryLimits::default());
+    assert_eq!(values(&registry, "a"), "1 2 2");
+    assert_eq!(registry.purges(&subject).map(|purge| purge.author.clone()).collect::<Vec<_>>(), [Some(author)]);
+    assert_eq!(registry.history_under(&Subject::Config("".into())).count(), 0);
+    trim(&mut registry, 31 * DAY, HistoryLimits::default());
+    assert_eq!(registry.purges(&subject).count(), 0);
+}
+
+#[test]
+fn short_lived_keys_are_forgotten_after_an_hour() {
+    let registry = beside_quiet_keys(HistoryLimits::default(), |registry| {
+        (0..1000).for_each(|n| put(registry, DAY, &format!("jobs/{n}"), "v"));
+        delete(registry, DAY + 60, "jobs/");
+        trim(registry, DAY + 3600, HistoryLimits::default());
+        assert_eq!(values(registry, "jobs/7"), "v -");
+        trim(registry, DAY + 3700, HistoryLimits::default());
+    });
+    assert!(registry.history_bytes() < 2048, "{}", registry.history_bytes());
+}
+
 proptest! {
     #[test]
     fn notes_change_only_the_history_and_a_checkpoint_keeps_it(commands in history()) {

@@ -51,9 +51,13 @@ export function Summary({ of }) {
   const all = [
     ...(of.Policies ?? []).map(({ ID, Name }) => html`<a key=${ID} class="tag" href=${link`acls/policies/${ID}`}>${Name}</a>`),
     ...(of.Roles ?? []).map(({ ID, Name }) => html`<a key=${ID} class="tag" href=${link`acls/roles/${ID}`}>Role ${Name}</a>`),
-    ...(of.ServiceIdentities ?? []).map(({ ServiceName }) => html`<span key=${`s ${ServiceName}`} class="tag">Service ${ServiceName}</span>`),
+    ...(of.ServiceIdentities ?? []).map(
+      ({ ServiceName }) => html`<span key=${`s ${ServiceName}`} class="tag">Service ${ServiceName}</span>`,
+    ),
     ...(of.NodeIdentities ?? []).map(({ NodeName }) => html`<span key=${`n ${NodeName}`} class="tag">Node ${NodeName}</span>`),
-    ...(of.TemplatedPolicies ?? []).map(({ TemplateName, TemplateVariables }, at) => html`<span key=${at} class="tag">${TemplateName} ${TemplateVariables?.name}</span>`),
+    ...(of.TemplatedPolicies ?? []).map(
+      ({ TemplateName, TemplateVariables }, at) => html`<span key=${at} class="tag">${TemplateName} ${TemplateVariables?.name}</span>`,
+    ),
   ];
   return all.length ? html`${all}` : html`<span class="soft">None</span>`;
 }

@@ -23,13 +23,23 @@ export function GrantFields({ value, change, roles = false, datacenter }) {
       label="May register and find as these services"
       chosen=${value.ServiceIdentities?.map(({ ServiceName }) => ServiceName) ?? []}
       change=${(/** @type {string[]} */ chosen) =>
-        change({ ...value, ServiceIdentities: chosen.map((name) => value.ServiceIdentities?.find(({ ServiceName }) => ServiceName === name) ?? { ServiceName: name }) })}
+        change({
+          ...value,
+          ServiceIdentities: chosen.map(
+            (name) => value.ServiceIdentities?.find(({ ServiceName }) => ServiceName === name) ?? { ServiceName: name },
+          ),
+        })}
     />
     <${Names}
       label="May act as the agents of these nodes"
       chosen=${value.NodeIdentities?.map(({ NodeName }) => NodeName) ?? []}
       change=${(/** @type {string[]} */ chosen) =>
-        change({ ...value, NodeIdentities: chosen.map((name) => value.NodeIdentities?.find(({ NodeName }) => NodeName === name) ?? { NodeName: name, Datacenter: datacenter }) })}
+        change({
+          ...value,
+          NodeIdentities: chosen.map(
+            (name) => value.NodeIdentities?.find(({ NodeName }) => NodeName === name) ?? { NodeName: name, Datacenter: datacenter },
+          ),
+        })}
     />`;
 }
 
@@ -61,14 +71,18 @@ function Names({ label, chosen, known, change }) {
   };
   return html`<div class="field">
     <label for=${id}><strong>${label}</strong></label>
-    ${listed.length > 0 &&
-    html`<div>
+    ${
+      listed.length > 0 &&
+      html`<div>
       ${listed.map(
-        (one) => html`<button key=${one} type="button" class="button small" onClick=${() => change(chosen.filter((other) => other !== one))}>
+        (
+          one,
+        ) => html`<button key=${one} type="button" class="button small" onClick=${() => change(chosen.filter((other) => other !== one))}>
           ${one}<span class="hidden"> – remove</span><${Icon} name="close" />
         </button> `,
       )}
-    </div>`}
+    </div>`
+    }
     <div class="names">
       <input
         id=${id}

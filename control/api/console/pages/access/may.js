@@ -8,8 +8,19 @@ import { StatusBadge } from "../../parts/status.js";
 
 /** The resources with the words for their names; those without have none. */
 const RESOURCES = {
-  key: "Key", service: "Service", node: "Node", session: "Node of the session", event: "Event", query: "Prepared query", intention: "Called service",
-  agent: "Node of the agent", operator: "", acl: "", keyring: "", mesh: "", peering: "",
+  key: "Key",
+  service: "Service",
+  node: "Node",
+  session: "Node of the session",
+  event: "Event",
+  query: "Prepared query",
+  intention: "Called service",
+  agent: "Node of the agent",
+  operator: "",
+  acl: "",
+  keyring: "",
+  mesh: "",
+  peering: "",
 };
 
 /** @typedef {keyof typeof RESOURCES} Resource */
@@ -22,7 +33,10 @@ export function May({ accessor }) {
     const abort = new AbortController();
     const ask = async () => {
       try {
-        const response = await send("POST", url`/v1/internal/acl/authorize?accessor=${accessor}`, { body: [question], signal: abort.signal });
+        const response = await send("POST", url`/v1/internal/acl/authorize?accessor=${accessor}`, {
+          body: [question],
+          signal: abort.signal,
+        });
         setAnswer((await response.json())[0].Allow);
       } catch (error) {
         if (!abort.signal.aborted) setAnswer(/** @type {Error} */ (error).message);
@@ -36,8 +50,10 @@ export function May({ accessor }) {
       abort.abort();
     };
   }, [accessor, question]);
-  const change = (/** @type {string} */ field) => (/** @type {{ currentTarget: HTMLInputElement | HTMLSelectElement }} */ { currentTarget }) =>
-    setQuestion({ ...question, [field]: currentTarget.value });
+  const change =
+    (/** @type {string} */ field) =>
+    (/** @type {{ currentTarget: HTMLInputElement | HTMLSelectElement }} */ { currentTarget }) =>
+      setQuestion({ ...question, [field]: currentTarget.value });
   const named = RESOURCES[question.Resource];
   return html`<section class="card">
     <h2>May this token …?</h2>

@@ -39,8 +39,18 @@ function All() {
   const data = useData("/v1/acl/policies", [["acl", "policies"]]);
   const [search, setSearch] = useQuery("q");
   const columns = [
-    { key: "name", label: "Policy", cell: (/** @type {Policy} */ { Name }) => Name, order: (/** @type {Policy} */ a, /** @type {Policy} */ b) => byName(a.Name, b.Name) },
-    { key: "about", label: "Description", kind: /** @type {const} */ ("fill"), cell: (/** @type {Policy} */ { Description }) => Description },
+    {
+      key: "name",
+      label: "Policy",
+      cell: (/** @type {Policy} */ { Name }) => Name,
+      order: (/** @type {Policy} */ a, /** @type {Policy} */ b) => byName(a.Name, b.Name),
+    },
+    {
+      key: "about",
+      label: "Description",
+      kind: /** @type {const} */ ("fill"),
+      cell: (/** @type {Policy} */ { Description }) => Description,
+    },
   ];
   return html`<${Heading} title="Access control">${!data.error && html`<a class="button primary" href=${link`acls/policies/create`}>New policy</a>`}<//>
     <${Pages} here="policies" />
@@ -80,10 +90,14 @@ function Editor({ policy }) {
     const format = guess("", rules) === "json" ? "json" : "hcl";
     check(format, rules).then((found) => setFault(found ? `Line ${found.line ?? 1}: ${found.message}` : ""));
   }, [rules]);
-  const change = (/** @type {string} */ field) => (/** @type {{ currentTarget: HTMLInputElement }} */ { currentTarget }) => {
-    setDraft({ ...draft, [field]: currentTarget.value });
-  };
-  const isSame = ["Name", "Description", "Rules"].every((field) => draft[/** @type {keyof Policy} */ (field)] === base[/** @type {keyof Policy} */ (field)]);
+  const change =
+    (/** @type {string} */ field) =>
+    (/** @type {{ currentTarget: HTMLInputElement }} */ { currentTarget }) => {
+      setDraft({ ...draft, [field]: currentTarget.value });
+    };
+  const isSame = ["Name", "Description", "Rules"].every(
+    (field) => draft[/** @type {keyof Policy} */ (field)] === base[/** @type {keyof Policy} */ (field)],
+  );
   const release = useUnsaved(!isSame);
   const save = async (/** @type {Event} */ event) => {
     event.preventDefault();
@@ -108,28 +122,34 @@ function Editor({ policy }) {
       ${!isNew && !isBuiltIn(policy.ID) && html`<${Remove} policy=${policy} />`}
     <//>
     <form class="card stack" onSubmit=${save}>
-      ${isOld &&
-      html`<div class="problem" role="alert">
+      ${
+        isOld &&
+        html`<div class="problem" role="alert">
         <strong>Another client has changed this policy since you opened it</strong>
         <span><button type="button" class="button small" onClick=${() => mayDiscard() && (setBase(policy), setDraft(policy), setCompares(false))}>Show the new one</button></span>
-      </div>`}
+      </div>`
+      }
       ${isBuiltIn(policy.ID) && html`<p class="note">This policy is part of every cluster and cannot be changed.</p>`}
-      ${compares
-        ? html`<${Diff} before=${base.Rules ?? ""} after=${rules} names=${["In effect", "To be saved"]} />
+      ${
+        compares
+          ? html`<${Diff} before=${base.Rules ?? ""} after=${rules} names=${["In effect", "To be saved"]} />
             <p>The new rules apply at once to every token with this policy.</p>`
-        : html`<label class="field"><span>Name</span><input value=${draft.Name} disabled=${isFixed} autocomplete="off" spellcheck=${false} onInput=${change("Name")} /></label>
+          : html`<label class="field"><span>Name</span><input value=${draft.Name} disabled=${isFixed} autocomplete="off" spellcheck=${false} onInput=${change("Name")} /></label>
             <label class="field"><span>Description</span><input value=${draft.Description} disabled=${isFixed} autocomplete="off" onInput=${change("Description")} /></label>
             <label class="field">
               <span>Rules</span>
               <${TextArea} key=${base.Rules} value=${rules} disabled=${isFixed} change=${(/** @type {string} */ Rules) => setDraft({ ...draft, Rules })} />
               <small aria-live="polite">${fault || "HCL or JSON. The server checks the rules when they are saved."}</small>
-            </label>`}
+            </label>`
+      }
       ${problem && html`<${Problem} error=${problem} />`}
-      ${!isFixed &&
-      html`<footer class="actions">
+      ${
+        !isFixed &&
+        html`<footer class="actions">
         <button type="submit" class="button primary" disabled=${isSame || !draft.Name}>${isNew ? "Create" : compares ? "Save" : "Compare and save"}</button>
         ${compares && html`<button type="button" class="button" onClick=${() => setCompares(false)}>Go on editing</button>`}
-      </footer>`}
+      </footer>`
+      }
     </form>`;
 }
 
@@ -154,7 +174,9 @@ function Users({ policy }) {
   const tokens = useData(url`/v1/acl/tokens?policy=${policy.ID}`, [["acl"]]);
   const roles = useData("/v1/acl/roles", [["acl", "roles"]]);
   if (!tokens.value || !roles.value) return html`<p aria-busy="true">Looking for tokens and roles with this policy …</p>`;
-  const using = /** @type {{ Policies?: { ID: string }[] }[]} */ (roles.value).filter(({ Policies }) => Policies?.some(({ ID }) => ID === policy.ID));
+  const using = /** @type {{ Policies?: { ID: string }[] }[]} */ (roles.value).filter(({ Policies }) =>
+    Policies?.some(({ ID }) => ID === policy.ID),
+  );
   return html`<p>
     ${count(tokens.value.length, "token")} and ${count(using.length, "role")} lose the rights of this policy at once. It cannot be undone.
   </p>`;

@@ -23,15 +23,19 @@ export default function Roles({ params: { id } }) {
     <${Pages} here="roles" />
     <${Guarded} data=${data} what="the roles">
       ${(/** @type {Role[]} */ roles) => {
-        if (!roles.length) return html`<${Empty} icon="access" title="There are no roles">A role gives the same rights to several tokens.<//>`;
-        const fits = (/** @type {Role} */ { ID, Name, Description }) => (id ? ID === id : `${Name} ${Description}`.toLowerCase().includes(search.toLowerCase()));
+        if (!roles.length)
+          return html`<${Empty} icon="access" title="There are no roles">A role gives the same rights to several tokens.<//>`;
+        const fits = (/** @type {Role} */ { ID, Name, Description }) =>
+          id ? ID === id : `${Name} ${Description}`.toLowerCase().includes(search.toLowerCase());
         const shown = roles.filter(fits).sort((a, b) => byName(a.Name, b.Name));
         if (id && !shown.length) return html`<${Empty} icon="access" title="This role does not exist" />`;
-        return html`${!id &&
+        return html`${
+          !id &&
           html`<div class="tools">
             <${Filter} value=${search} change=${setSearch} hint="Name or description" label="Filter the roles" />
             <span class="soft">${count(shown.length, "role")}</span>
-          </div>`}
+          </div>`
+        }
           <section class="card scroll">
             <table class="plain">
               <thead><tr><th scope="col">Role</th><th scope="col">Description</th><th scope="col">Rights</th><th scope="col"><span class="hidden">Actions</span></th></tr></thead>
@@ -52,9 +56,13 @@ export default function Roles({ params: { id } }) {
 /** @param {{ role: Role, label: string, kind: string }} props */
 function Write({ role, label, kind }) {
   const [draft, setDraft] = useState(role);
-  const input = (/** @type {string} */ field) => (/** @type {{ currentTarget: HTMLInputElement }} */ { currentTarget }) => setDraft({ ...draft, [field]: currentTarget.value });
+  const input =
+    (/** @type {string} */ field) =>
+    (/** @type {{ currentTarget: HTMLInputElement }} */ { currentTarget }) =>
+      setDraft({ ...draft, [field]: currentTarget.value });
   const run = async () => {
-    if (draft.ModifyIndex !== role.ModifyIndex) throw new Error("Another client has changed this role since you opened it. Close this dialog, then edit again.");
+    if (draft.ModifyIndex !== role.ModifyIndex)
+      throw new Error("Another client has changed this role since you opened it. Close this dialog, then edit again.");
     await write(role.ID ? url`/v1/acl/role/${role.ID}` : "/v1/acl/role", draft);
   };
   return html`<${Action} label=${label} kind=${kind} title=${role.ID ? `Change the role ${role.Name}` : "New role"} confirm="Save" reset=${() => setDraft(role)} run=${run} done="The role was saved">

@@ -46,7 +46,13 @@ function All() {
       cell: (/** @type {Token} */ { CreateTime }) => time(CreateTime),
       order: (/** @type {Token} */ a, /** @type {Token} */ b) => a.CreateTime.localeCompare(b.CreateTime),
     },
-    { key: "expires", label: "Expires", width: "12rem", kind: /** @type {const} */ ("wide"), cell: (/** @type {Token} */ { ExpirationTime }) => (ExpirationTime ? time(ExpirationTime) : "Never") },
+    {
+      key: "expires",
+      label: "Expires",
+      width: "12rem",
+      kind: /** @type {const} */ ("wide"),
+      cell: (/** @type {Token} */ { ExpirationTime }) => (ExpirationTime ? time(ExpirationTime) : "Never"),
+    },
   ];
   return html`<${Heading} title="Access control">${data.value && html`<${Create} />`}<//>
     <${Pages} here="tokens" />
@@ -66,11 +72,16 @@ function All() {
 
 /** @param {{ draft: any, change: (draft: any) => void, isNew?: boolean }} props */
 function Fields({ draft, change, isNew = false }) {
-  const input = (/** @type {string} */ field) => (/** @type {{ currentTarget: HTMLInputElement }} */ { currentTarget }) => change({ ...draft, [field]: currentTarget.value });
+  const input =
+    (/** @type {string} */ field) =>
+    (/** @type {{ currentTarget: HTMLInputElement }} */ { currentTarget }) =>
+      change({ ...draft, [field]: currentTarget.value });
   return html`<label class="field"><span>Description</span><input value=${draft.Description} autocomplete="off" onInput=${input("Description")} /></label>
     <${GrantFields} value=${draft} change=${change} roles datacenter=${self.value.datacenter} />
-    ${isNew &&
-    html`<label class="field"><span>Expires after</span><input value=${draft.ExpirationTTL} placeholder="Never, or a time such as 12h" autocomplete="off" onInput=${input("ExpirationTTL")} /></label>`}`;
+    ${
+      isNew &&
+      html`<label class="field"><span>Expires after</span><input value=${draft.ExpirationTTL} placeholder="Never, or a time such as 12h" autocomplete="off" onInput=${input("ExpirationTTL")} /></label>`
+    }`;
 }
 
 function Create() {
@@ -99,11 +110,13 @@ function One({ id }) {
       ${token && html`<${Edit} token=${token} />`}
       ${token && id !== ANONYMOUS && html`<${Remove} token=${token} />`}
     <//>
-    ${secret &&
-    html`<section class="card section secret" aria-label="New secret">
+    ${
+      secret &&
+      html`<section class="card section secret" aria-label="New secret">
       <h2>${token && token.SecretID !== secret ? "Copy the secret now: it cannot be shown again" : "The secret of the new token"}</h2>
       <${Code} text=${secret} />
-    </section>`}
+    </section>`
+    }
     <${Guarded} data=${data} what="this token">
       ${(/** @type {Token} */ token) => html`<div class="stack">
         <section class="card">
@@ -128,14 +141,17 @@ function One({ id }) {
 function Secret({ secret }) {
   const [shown, setShown] = useState(false);
   if (!/^[0-9a-f-]{36}$/i.test(secret)) return html`<span class="soft">Only its hash is stored, or your token may not read it</span>`;
-  return shown ? html`<${Code} text=${secret} />` : html`<button type="button" class="button small" onClick=${() => setShown(true)}>Show the secret</button>`;
+  return shown
+    ? html`<${Code} text=${secret} />`
+    : html`<button type="button" class="button small" onClick=${() => setShown(true)}>Show the secret</button>`;
 }
 
 /** @param {{ token: Token }} props */
 function Edit({ token }) {
   const [draft, setDraft] = useState(/** @type {any} */ (token));
   const run = () => {
-    if (draft.ModifyIndex !== token.ModifyIndex) throw new Error("Another client has changed this token since you opened it. Close this dialog, then edit again.");
+    if (draft.ModifyIndex !== token.ModifyIndex)
+      throw new Error("Another client has changed this token since you opened it. Close this dialog, then edit again.");
     // The server keeps the secret that it has.
     const { SecretID, ...rest } = draft;
     return write(url`/v1/acl/token/${token.AccessorID}`, rest);

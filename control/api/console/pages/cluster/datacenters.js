@@ -16,7 +16,12 @@ import { StatusBadge } from "../../parts/status.js";
  * @property {{ LagSeconds: number | null, Error: string | null }} [Replication]
  */
 
-const STATES = { up: ["Up", "passing"], leaderless: ["No leader", "critical"], connecting: ["Connecting", "none"], down: ["Down", "critical"] };
+const STATES = {
+  up: ["Up", "passing"],
+  leaderless: ["No leader", "critical"],
+  connecting: ["Connecting", "none"],
+  down: ["Down", "critical"],
+};
 const HEAD = ["Datacenter", "Role", "Link", "Round trip", "Copies", "Replication", "Error"];
 
 export function Datacenters() {
@@ -33,11 +38,13 @@ export function Datacenters() {
 /** @param {Datacenter} props */
 function Row({ Name, Primary, Link, Copies, Replication }) {
   const stale = Copies?.Stale ? `, ${Copies.Stale} stale for ${duration(Copies.AgeSeconds * 1000)}` : "";
-  const replication =
-    !Replication ? "–"
-    : Replication.LagSeconds === null ? "Starting"
-    : Replication.Error ? html`<${StatusBadge} status="critical">${duration(Replication.LagSeconds * 1000)} behind<//>`
-    : "Current";
+  const replication = !Replication
+    ? "–"
+    : Replication.LagSeconds === null
+      ? "Starting"
+      : Replication.Error
+        ? html`<${StatusBadge} status="critical">${duration(Replication.LagSeconds * 1000)} behind<//>`
+        : "Current";
   return html`<tr>
     <th scope="row">${Name}</th>
     <td>${Primary ? "Primary" : "Secondary"}</td>

@@ -30,7 +30,12 @@ export function Members() {
   const data = useData("/v1/agent/members", [["members"]]);
   const [search, setSearch] = useQuery("q");
   const columns = [
-    { key: "name", label: "Name", cell: (/** @type {Member} */ { Name }) => Name, order: (/** @type {Member} */ a, /** @type {Member} */ b) => byName(a.Name, b.Name) },
+    {
+      key: "name",
+      label: "Name",
+      cell: (/** @type {Member} */ { Name }) => Name,
+      order: (/** @type {Member} */ a, /** @type {Member} */ b) => byName(a.Name, b.Name),
+    },
     {
       key: "status",
       label: "Status",
@@ -38,7 +43,12 @@ export function Members() {
       order: (/** @type {Member} */ a, /** @type {Member} */ b) => b.Status - a.Status,
     },
     { key: "role", label: "Role", cell: role, order: (/** @type {Member} */ a, /** @type {Member} */ b) => byName(role(b), role(a)) },
-    { key: "address", label: "Address", kind: /** @type {const} */ ("medium"), cell: (/** @type {Member} */ { Addr, Port }) => html`<span class="mono">${address(Addr, Port)}</span>` },
+    {
+      key: "address",
+      label: "Address",
+      kind: /** @type {const} */ ("medium"),
+      cell: (/** @type {Member} */ { Addr, Port }) => html`<span class="mono">${address(Addr, Port)}</span>`,
+    },
     {
       key: "action",
       label: "Action",

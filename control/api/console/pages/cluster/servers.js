@@ -55,7 +55,9 @@ function Overview({ health }) {
     <section class="card">
       <${Properties}
         of=${{
-          Leader: leader ? html`<a href=${link`nodes/${leader.Name}`}>${leader.Name}</a>` : html`<${StatusBadge} status="critical">None. Changes fail until one is elected.<//>`,
+          Leader: leader
+            ? html`<a href=${link`nodes/${leader.Name}`}>${leader.Name}</a>`
+            : html`<${StatusBadge} status="critical">None. Changes fail until one is elected.<//>`,
           Voters: `${voters.length}, of which ${majority(voters.length)} must be up`,
           "May fail": html`<${StatusBadge} status=${FailureTolerance > 0 ? "passing" : voters.length > 1 ? "warning" : "none"}>
             ${FailureTolerance > 0 ? count(FailureTolerance, "server") : voters.length > 1 ? "None: one more failure stops all changes" : "None: there is only one server"}
@@ -144,13 +146,14 @@ function Remove({ server, voters }) {
     why="It is the only voter"
   >
     <p>
-      ${server.Voter
-        ? `${count(left.length, "voter")} remain, of which ${needed} must be up. Now ${up} are, so ${up < needed ? "the cluster loses its majority and refuses all changes" : `${up > needed ? count(up - needed, "more server") : "no other server"} may fail`}.`
-        : "It does not vote, so the majority stays as it is."}
+      ${
+        server.Voter
+          ? `${count(left.length, "voter")} remain, of which ${needed} must be up. Now ${up} are, so ${up < needed ? "the cluster loses its majority and refuses all changes" : `${up > needed ? count(up - needed, "more server") : "no other server"} may fail`}.`
+          : "It does not vote, so the majority stays as it is."
+      }
     </p>
     ${up < needed && server.Voter && html`<div class="problem"><strong>The cluster stops</strong><span>Start another server first.</span></div>`}
     ${server.Leader && html`<p>It is the leader: the others elect a new one first, and writes wait for a moment.</p>`}
     ${isUp(server) && html`<p>It is running. Stop it first with <code>callboard leave</code>, or it may join again.</p>`}
   <//>`;
 }
-

@@ -1,12 +1,12 @@
 // @ts-check
 // What an operator can do with an instance. Each dialog says what happens, which depends on who keeps the instance registered.
 
-import { remote, url, write } from "../../lib/api.js";
 import { html, useState } from "../../lib/ui.js";
 import { Action } from "../../parts/action.js";
 import { Code } from "../../parts/page.js";
 import { isMaintenance } from "../../parts/status.js";
 import { endMaintenance, startMaintenance } from "./decisions.js";
+import { deregister } from "./deregister.js";
 import { Drain } from "./drain.js";
 import { Weight } from "./weight.js";
 
@@ -14,16 +14,11 @@ import { Weight } from "./weight.js";
 /** @typedef {import("./keeper.js").Keeper} Keeper */
 /** @typedef {{ entry: Entry, keeper: Keeper }} Props */
 
-/** @param {Entry} entry */
-export function deregister({ Node, Service }) {
-  if (remote.peek()) return write("/v1/catalog/deregister", { Node: Node.Node, ServiceID: Service.ID });
-  return write(url`/v1/agent/service/deregister/${Service.ID}?node=${Node.Node}`);
-}
-
 /** What happens after an instance is removed. @param {Props} props */
 function AfterRemoval({ entry, keeper }) {
   const { Node, Service } = entry;
-  if (keeper.kind === "application") return html`<p>The application registers itself again as long as it runs. Stop it to remove the instance for good.</p>`;
+  if (keeper.kind === "application")
+    return html`<p>The application registers itself again as long as it runs. Stop it to remove the instance for good.</p>`;
   if (keeper.kind === "agent") {
     return html`<p>The agent on ${Node.Node} keeps the instance, and adds it again within some minutes. To remove it for good, run there:</p>
       <${Code} text=${`callboard services deregister -id=${quote(Service.ID)}`} />`;
@@ -39,12 +34,14 @@ export function Actions({ entry, keeper }) {
   const inMaintenance = entry.Checks.some(({ CheckID }) => CheckID.startsWith("_service_maintenance:"));
   const ofNode = !inMaintenance && entry.Checks.some(isMaintenance);
   return html`
-    ${inMaintenance
-      ? html`<${Action} label="End maintenance" title="End maintenance of ${entry.Service.ID}?" run=${() => endMaintenance(entry.Node.Node, entry.Service.ID)} done="Maintenance has ended.">
+    ${
+      inMaintenance
+        ? html`<${Action} label="End maintenance" title="End maintenance of ${entry.Service.ID}?" run=${() => endMaintenance(entry.Node.Node, entry.Service.ID)} done="Maintenance has ended.">
           <p>Callers and DNS use the instance again if its other checks pass.</p>
           ${keeper.kind === "agent" && html`<p>Maintenance that <code>callboard maint</code> started on ${entry.Node.Node} comes back, and ends only there:</p><${Code} text=${`callboard maint -disable -service=${quote(entry.Service.ID)}`} />`}
         <//>`
-      : html`<${Maintenance} entry=${entry} ofNode=${ofNode} />`}
+        : html`<${Maintenance} entry=${entry} ofNode=${ofNode} />`
+    }
     <${Weight} entry=${entry} />
     <${Drain} entry=${entry} keeper=${keeper} />
     <${Action} label="Deregister" confirm="Deregister" title="Deregister ${entry.Service.ID}?" danger run=${() => deregister(entry)} done="${entry.Service.ID} is deregistered.">

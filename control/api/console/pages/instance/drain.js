@@ -7,14 +7,17 @@ import { html, useState } from "../../lib/ui.js";
 import { Action } from "../../parts/action.js";
 import { notify } from "../../parts/notice.js";
 import { isMaintenance } from "../../parts/status.js";
-import { deregister } from "./actions.js";
+import { deregister } from "./deregister.js";
 import { DRAINED, startMaintenance } from "./decisions.js";
 
 /** @typedef {{ entry: import("../service/service.js").Entry, keeper: import("./keeper.js").Keeper }} Props */
 
 /** Whether the owner would undo a deregistration. @param {Props} props */
 function wouldReturn({ entry, keeper }) {
-  return keeper.kind === "agent" || (keeper.kind === "application" && entry.Checks.some(({ ServiceID, Status }) => ServiceID && Status !== "critical"));
+  return (
+    keeper.kind === "agent" ||
+    (keeper.kind === "application" && entry.Checks.some(({ ServiceID, Status }) => ServiceID && Status !== "critical"))
+  );
 }
 
 /** @param {Props} props */
@@ -43,19 +46,22 @@ export function Drain({ entry, keeper }) {
     /** @type {import("../../parts/status.js").Check[]} */
     const checks = await get(url`/v1/health/node/${node}`);
     if (closed.aborted) return notify(`${ID} stays registered and drained.`);
-    if (!checks.some((check) => check.ServiceID === ID && isMaintenance(check))) throw new Error(`${ID} was put back into use or deregistered during the drain.`);
+    if (!checks.some((check) => check.ServiceID === ID && isMaintenance(check)))
+      throw new Error(`${ID} was put back into use or deregistered during the drain.`);
     await deregister(entry);
     notify(`${ID} is drained and deregistered.`);
     go(link`services/${name}`);
   };
   return html`<${Action} label="Drain" confirm="Drain and deregister" title="Drain ${ID}?" danger run=${run}>
-    ${left === null
-      ? html`<p>New calls go to other instances at once. Calls in flight may take the time below, then the instance is deregistered. The application itself keeps running.</p>
+    ${
+      left === null
+        ? html`<p>New calls go to other instances at once. Calls in flight may take the time below, then the instance is deregistered. The application itself keeps running.</p>
           <p>If it registers again within a day, it is listed as drained until you end its maintenance.</p>
           <label class="field">
             <span>Time for calls in flight, in seconds</span>
             <input type="number" min="0" max="3600" required value=${seconds} onInput=${(/** @type {{ currentTarget: HTMLInputElement }} */ event) => setSeconds(event.currentTarget.valueAsNumber)} />
           </label>`
-      : html`<p role="status"><strong>${left} s left.</strong> If you cancel or leave this page, the instance stays registered and drained.</p>`}
+        : html`<p role="status"><strong>${left} s left.</strong> If you cancel or leave this page, the instance stays registered and drained.</p>`
+    }
   <//>`;
 }

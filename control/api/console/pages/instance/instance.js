@@ -58,9 +58,12 @@ function Details({ entry, keeper }) {
   const checks = entry.Checks.filter((check) => !isMaintenance(check));
   const meta = Service.Meta ?? {};
   return html`<div class="stack">
-    ${maintenance && html`<div class="card maintenance-note">
+    ${
+      maintenance &&
+      html`<div class="card maintenance-note">
       <${StatusBadge} status="maintenance" /><span class="text">${maintenance.Notes}</span><${History} check=${maintenance} />
-    </div>`}
+    </div>`
+    }
     <${Timeline} name=${Service.Service} instance=${{ id: Service.ID, node: entry.Node.Node }} />
     <div class="columns">
       <section class="card">

@@ -5,9 +5,9 @@ import { merge } from "../../lib/diff.js";
 import { html, useMemo, useState } from "../../lib/ui.js";
 import { Diff } from "../../parts/diff.js";
 import { TextArea } from "../../parts/text-area.js";
-import { draftOf } from "./editor.js";
+import { draftOf } from "./draft.js";
 
-/** @typedef {import("./editor.js").Draft} Draft */
+/** @typedef {import("./draft.js").Draft} Draft */
 
 /**
  * @param {{
@@ -25,9 +25,11 @@ export function Conflict({ base, mine, theirs, resolve, giveUp }) {
       <strong id="conflict">${theirs ? "The key was changed while you edited it" : "The key was deleted while you edited it"}</strong>
       <span>Nothing of yours was saved. Decide below what the key gets.</span>
     </div>
-    ${theirs &&
-    html`<h2>Their change</h2>
-      <${Diff} before=${base.value} after=${other.value} names=${["What you both began with", "Theirs, in the cluster"]} />`}
+    ${
+      theirs &&
+      html`<h2>Their change</h2>
+      <${Diff} before=${base.value} after=${other.value} names=${["What you both began with", "Theirs, in the cluster"]} />`
+    }
     <h2>Your change</h2>
     <${Diff} before=${base.value} after=${mine.value} names=${["What you both began with", "Yours, not saved"]} />
     <label class="field">

@@ -14,17 +14,11 @@ import { Icon } from "../../parts/icon.js";
 import { notify } from "../../parts/notice.js";
 import { TextArea } from "../../parts/text-area.js";
 import { Conflict } from "./conflict.js";
+import { draftOf } from "./draft.js";
 
 /** @typedef {import("../../lib/kv.js").Entry} Entry */
 /** @typedef {import("../../lib/syntax.js").Format} Format */
-/** @typedef {{ value: string, flags: string }} Draft */
-
-/**
- * What a draft begins with; a value that is not text becomes empty.
- * @param {Entry | null} entry
- * @returns {Draft}
- */
-export const draftOf = (entry) => ({ value: (entry && text(entry.Value)) ?? "", flags: String(entry?.Flags ?? 0) });
+/** @typedef {import("./draft.js").Draft} Draft */
 
 /** @param {{ name: string, current: Entry | null, close: () => void }} props `current` is the value in the cluster, as it changes */
 export function Editor({ name, current, close }) {
@@ -88,23 +82,29 @@ export function Editor({ name, current, close }) {
       else save();
     }}
   >
-    ${isOld &&
-    html`<div class="problem" role="alert">
+    ${
+      isOld &&
+      html`<div class="problem" role="alert">
       <strong>${current ? "This key has changed since you began" : "This key was deleted since you began"}</strong>
       <span>Your text stays. When you save, both versions are shown.</span>
-    </div>`}
-    ${step === "edit"
-      ? html`<${Fields} draft=${draft} change=${setDraft} format=${format} setFormat=${setFormat} isBinary=${isBinary} />`
-      : html`<${Diff} before=${before.value} after=${draft.value} names=${[base ? "In the cluster" : "New key", "To be saved"]} />
-          ${before.flags !== draft.flags && html`<p>The flags change from ${before.flags} to ${draft.flags}.</p>`}`}
+    </div>`
+    }
+    ${
+      step === "edit"
+        ? html`<${Fields} draft=${draft} change=${setDraft} format=${format} setFormat=${setFormat} isBinary=${isBinary} />`
+        : html`<${Diff} before=${before.value} after=${draft.value} names=${[base ? "In the cluster" : "New key", "To be saved"]} />
+          ${before.flags !== draft.flags && html`<p>The flags change from ${before.flags} to ${draft.flags}.</p>`}`
+    }
     ${problem && html`<${Problem} error=${problem} />`}
     <footer class="actions">
-      ${step === "edit"
-        ? html`<button type="submit" class="button primary" disabled=${isSame || !/^\d{1,20}$/.test(draft.flags)}>Compare and save</button>`
-        : html`<button type="submit" class="button primary" disabled=${busy || readOnly.value} title=${readOnly.value ? "The console is in read-only mode" : undefined}>
+      ${
+        step === "edit"
+          ? html`<button type="submit" class="button primary" disabled=${isSame || !/^\d{1,20}$/.test(draft.flags)}>Compare and save</button>`
+          : html`<button type="submit" class="button primary" disabled=${busy || readOnly.value} title=${readOnly.value ? "The console is in read-only mode" : undefined}>
               ${busy ? "Saving …" : "Save"}
             </button>
-            <button type="button" class="button" onClick=${() => setStep("edit")}>Go on editing</button>`}
+            <button type="button" class="button" onClick=${() => setStep("edit")}>Go on editing</button>`
+      }
       <button type="button" class="button" onClick=${cancel}>Cancel</button>
     </footer>
   </form>`;
@@ -154,10 +154,12 @@ function Syntax({ id, format, value }) {
   }, [format, value]);
   const fine = { json: "Valid JSON", yaml: "Valid YAML", hcl: "Quotes and brackets of the HCL fit", text: "" }[format];
   return html`<div id=${id} class="syntax" aria-live="polite">
-    ${!value || !fine
-      ? null
-      : fault
-        ? html`<span class="status warning"><${Icon} name="warning" />${fault.line ? `Line ${fault.line}: ` : ""}${fault.message}. It can be saved all the same.</span>`
-        : html`<span class="status passing"><${Icon} name="passing" />${fine}</span>`}
+    ${
+      !value || !fine
+        ? null
+        : fault
+          ? html`<span class="status warning"><${Icon} name="warning" />${fault.line ? `Line ${fault.line}: ` : ""}${fault.message}. It can be saved all the same.</span>`
+          : html`<span class="status passing"><${Icon} name="passing" />${fine}</span>`
+    }
   </div>`;
 }

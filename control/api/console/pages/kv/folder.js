@@ -120,7 +120,8 @@ function Found({ prefix, search }) {
       This directory has ${count(result.of, "key")}. Values are searched in directories with at most ${VALUES_MAX.toLocaleString("en")}.
     <//>`;
   }
-  if (!result.found.length) return html`<${IfReadable} what="keys" needs=${["key"]}><${Empty} icon="search" title="Nothing found">None of ${count(result.of, "key")} fits.<//><//>`;
+  if (!result.found.length)
+    return html`<${IfReadable} what="keys" needs=${["key"]}><${Empty} icon="search" title="Nothing found">None of ${count(result.of, "key")} fits.<//><//>`;
   return html`<p class="soft" role="status">${count(result.found.length, "key")} of ${result.of.toLocaleString("en")}${result.more ? ", and more" : ""}</p>
     <${KeyTable} keys=${result.found} label="Found keys" show=${(/** @type {string} */ key) => key.slice(prefix.length)} />`;
 }
@@ -137,8 +138,9 @@ function NewKey({ prefix }) {
     go(page(key) + (key.endsWith("/") ? "" : "?edit=yes"));
   };
   return html`<button type="button" class="button primary" onClick=${() => setOpen(true)}><${Icon} name="add" />New key</button>
-    ${open &&
-    html`<${Dialog} title="New key" close=${() => setOpen(false)}>
+    ${
+      open &&
+      html`<${Dialog} title="New key" close=${() => setOpen(false)}>
       <form onSubmit=${create}>
         <div class="dialog-body">
           <label class="field">
@@ -152,7 +154,8 @@ function NewKey({ prefix }) {
           <button type="submit" class="button primary" disabled=${!name}>Write a value</button>
         </div>
       </form>
-    <//>`}`;
+    <//>`
+    }`;
 }
 
 /** The names that a deletion lists before it happens. */

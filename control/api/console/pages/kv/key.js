@@ -54,7 +54,8 @@ function Actions({ entry, edit }) {
   const duplicate = async () => {
     const now = await readKey(entry.Key);
     if (!now) throw new Error("The key was deleted meanwhile.");
-    if (!(await put(copy, new Blob([bytes(now.Value)]), { flags: String(now.Flags), index: 0 }))) throw new Error(`${copy} exists already.`);
+    if (!(await put(copy, new Blob([bytes(now.Value)]), { flags: String(now.Flags), index: 0 })))
+      throw new Error(`${copy} exists already.`);
     go(page(copy));
   };
   const remove = async () => {
@@ -86,9 +87,11 @@ function View({ entry }) {
   const format = content === null ? "Binary" : FORMATS[guess(entry.Key, content)];
   return html`<div class="stack">
     <section class="card" aria-label="Value">
-      ${size === 0
-        ? html`<p class="soft">The value is empty.</p>`
-        : html`<pre class="output value" tabindex="0">${content === null ? hex(bytes(entry.Value)) : content.slice(0, SHOWN_MAX)}</pre>`}
+      ${
+        size === 0
+          ? html`<p class="soft">The value is empty.</p>`
+          : html`<pre class="output value" tabindex="0">${content === null ? hex(bytes(entry.Value)) : content.slice(0, SHOWN_MAX)}</pre>`
+      }
       ${content !== null && content.length > SHOWN_MAX && html`<p class="note">Only the beginning is shown. An export has the whole value.</p>`}
     </section>
     <section class="card">
@@ -114,7 +117,11 @@ function Flags({ entry: { Key, Flags } }) {
   const [exact, setExact] = useState("");
   const isExact = Number.isSafeInteger(Flags);
   useMemo(() => {
-    if (!isExact) readKey(Key).then((entry) => entry && setExact(String(entry.Flags)), () => {});
+    if (!isExact)
+      readKey(Key).then(
+        (entry) => entry && setExact(String(entry.Flags)),
+        () => {},
+      );
   }, [Key, Flags]);
   return html`${isExact ? String(Flags) : exact}`;
 }

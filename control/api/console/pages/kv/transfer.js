@@ -15,7 +15,10 @@ export function Export({ prefix }) {
     setBusy(true);
     try {
       const entries = await below(prefix, "recurse");
-      download(`keys${prefix ? `-${prefix.replace(/[^\w.-]+/g, "-").replace(/-$/, "")}` : ""}.json`, new Blob([toExport(entries)], { type: "application/json" }));
+      download(
+        `keys${prefix ? `-${prefix.replace(/[^\w.-]+/g, "-").replace(/-$/, "")}` : ""}.json`,
+        new Blob([toExport(entries)], { type: "application/json" }),
+      );
       notify(`Exported ${count(entries.length, "key")}`);
     } catch (error) {
       notify(`Nothing was exported: ${/** @type {Error} */ (error).message}`);
@@ -43,7 +46,9 @@ async function plan(content) {
   const [first, last] = [names[0], names[names.length - 1]];
   let common = 0;
   while (common < first.length && first[common] === last[common]) common++;
-  const known = new Map((await below(first.slice(0, common).replace(/[\uD800-\uDBFF]$/, ""), "recurse")).map((entry) => [entry.Key, entry]));
+  const known = new Map(
+    (await below(first.slice(0, common).replace(/[\uD800-\uDBFF]$/, ""), "recurse")).map((entry) => [entry.Key, entry]),
+  );
   for (const { key, flags, value } of rows) {
     const entry = known.get(key);
     const row = { key, flags, value: base64(bytes(value)), index: entry?.ModifyIndex ?? 0 };
@@ -89,15 +94,19 @@ export function Import() {
       <small>In the format of <code>consul kv export</code>, as Export writes it. Keys that the file does not name stay.</small>
     </label>
     ${problem && html`<div class="problem" role="alert">${problem}</div>`}
-    ${due &&
-    html`<p role="status">
+    ${
+      due &&
+      html`<p role="status">
         ${count(due.added.length, "key")} new, <strong>${count(due.changed.length, "key")} replaced</strong>, ${due.same} equal. A key that changes before it is written stops the import.
       </p>
-      ${due.changed.length > 0 &&
-      html`<ul>
+      ${
+        due.changed.length > 0 &&
+        html`<ul>
         ${due.changed.slice(0, 10).map(({ key }) => html`<li key=${key}><code>${key}</code></li>`)}
         ${due.changed.length > 10 && html`<li class="soft">and ${count(due.changed.length - 10, "other")}</li>`}
-      </ul>`}`}
+      </ul>`
+      }`
+    }
     ${done > 0 && html`<progress max=${all.length} value=${done}>${done}</progress>`}
   <//>`;
 }

@@ -19,7 +19,7 @@ export function Tree({ open }) {
 function Branch({ prefix, open }) {
   const { value } = useData(`${path(prefix)}?keys&separator=/`, [["kv", prefix]]);
   const folders = useMemo(
-    () => (/** @type {string[]} */ (value ?? [])).filter((key) => key.endsWith("/") && key !== prefix).sort(byName),
+    () => /** @type {string[]} */ (value ?? []).filter((key) => key.endsWith("/") && key !== prefix).sort(byName),
     [value, prefix],
   );
   return html`<ul>

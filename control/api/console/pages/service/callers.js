@@ -31,7 +31,8 @@ export function Callers({ name }) {
       <${Show} data=${intentions} what="the intentions">
         ${(/** @type {Record<string, Intention[] | null>} */ value) => {
           const rows = value[name] ?? [];
-          if (!rows.length) return html`<p class="soft">No intention names this service, so the default of the cluster applies. <a href=${link`intentions`}>Intentions</a></p>`;
+          if (!rows.length)
+            return html`<p class="soft">No intention names this service, so the default of the cluster applies. <a href=${link`intentions`}>Intentions</a></p>`;
           return html`<div class="scroll"><table class="plain">
             <thead><tr><th scope="col">Caller</th><th scope="col">Call</th><th scope="col">Description</th></tr></thead>
             <tbody>${rows.map((row) => html`<${Row} key=${`${row.SourceName} ${row.DestinationName}`} row=${row} />`)}</tbody>
@@ -61,7 +62,12 @@ function Rules({ name }) {
   /** @type {any[]} */
   const entries = [routers, splitters, resolvers].flatMap(({ value }) => value ?? []);
   const leads = (/** @type {any} */ { Routes, Splits, Redirect, Failover }) =>
-    [...(Routes ?? []).map((/** @type {any} */ { Destination }) => Destination), ...(Splits ?? []), Redirect, ...Object.values(Failover ?? {})].some((to) => to?.Service === name);
+    [
+      ...(Routes ?? []).map((/** @type {any} */ { Destination }) => Destination),
+      ...(Splits ?? []),
+      Redirect,
+      ...Object.values(Failover ?? {}),
+    ].some((to) => to?.Service === name);
   const found = new Set(entries.filter((entry) => entry.Name !== name && leads(entry)).map(({ Name }) => Name));
   return html`<section class="card">
     <h2>Services whose calls are sent here</h2>

@@ -21,6 +21,12 @@ export function History({ name }) {
 /** @param {{ kind: string, name: string }} props */
 function EntryVersions({ kind, name }) {
   const { data, entry } = useEntry(kind, name);
-  const subject = { name: `${kind}/${name}`, path: configHistory(kind, name), topic: ["config", kind], index: entry?.ModifyIndex ?? 0, format };
+  const subject = {
+    name: `${kind}/${name}`,
+    path: configHistory(kind, name),
+    topic: ["config", kind],
+    index: entry?.ModifyIndex ?? 0,
+    format,
+  };
   return (data.value || data.error) && html`<${Versions} title=${ENTRY_TITLES[kind]} subject=${subject} />`;
 }

@@ -37,14 +37,50 @@ const COLUMNS = [
     key: "status",
     label: "Status",
     width: "8.5rem",
-    cell: (row) => (isEjected(row) ? html`<${StatusBadge} status="warning">Ejected<//>` : html`<${StatusBadge} status=${worst(row.Checks)} children=${isDrained(row.Checks) ? "Drained" : undefined} />`),
-    order: (a, b) => rank(worst(b.Checks)) - rank(worst(a.Checks)) || Number(isEjected(b)) - Number(isEjected(a)) || byName(a.Service.ID, b.Service.ID),
+    cell: (row) =>
+      isEjected(row)
+        ? html`<${StatusBadge} status="warning">Ejected<//>`
+        : html`<${StatusBadge} status=${worst(row.Checks)} children=${isDrained(row.Checks) ? "Drained" : undefined} />`,
+    order: (a, b) =>
+      rank(worst(b.Checks)) - rank(worst(a.Checks)) || Number(isEjected(b)) - Number(isEjected(a)) || byName(a.Service.ID, b.Service.ID),
   },
-  { key: "address", label: "Address", kind: "medium", width: "11.5rem", cell: (row) => html`<span class="mono">${addressOf(row)}</span>`, order: (a, b) => byName(addressOf(a), addressOf(b)) },
-  { key: "node", label: "Node", kind: "wide", width: "9rem", cell: ({ Node }) => html`<a href=${link`nodes/${Node.Node}`}>${Node.Node}</a>`, order: (a, b) => byName(a.Node.Node, b.Node.Node) },
-  { key: "weight", label: "Weight", kind: "number wide", width: "5.5rem", cell: ({ Service }) => Service.Weights.Passing, order: (a, b) => a.Service.Weights.Passing - b.Service.Weights.Passing },
-  { key: "tags", label: "Tags", kind: "wide", width: "8rem", cell: ({ Service }) => (Service.Tags ?? []).map((tag) => html`<span key=${tag} class="tag">${tag}</span>`) },
-  { key: "message", label: "Message", kind: "medium", cell: (row) => html`<span class="soft" title=${message(row)}>${message(row).slice(0, 200)}</span>` },
+  {
+    key: "address",
+    label: "Address",
+    kind: "medium",
+    width: "11.5rem",
+    cell: (row) => html`<span class="mono">${addressOf(row)}</span>`,
+    order: (a, b) => byName(addressOf(a), addressOf(b)),
+  },
+  {
+    key: "node",
+    label: "Node",
+    kind: "wide",
+    width: "9rem",
+    cell: ({ Node }) => html`<a href=${link`nodes/${Node.Node}`}>${Node.Node}</a>`,
+    order: (a, b) => byName(a.Node.Node, b.Node.Node),
+  },
+  {
+    key: "weight",
+    label: "Weight",
+    kind: "number wide",
+    width: "5.5rem",
+    cell: ({ Service }) => Service.Weights.Passing,
+    order: (a, b) => a.Service.Weights.Passing - b.Service.Weights.Passing,
+  },
+  {
+    key: "tags",
+    label: "Tags",
+    kind: "wide",
+    width: "8rem",
+    cell: ({ Service }) => (Service.Tags ?? []).map((tag) => html`<span key=${tag} class="tag">${tag}</span>`),
+  },
+  {
+    key: "message",
+    label: "Message",
+    kind: "medium",
+    cell: (row) => html`<span class="soft" title=${message(row)}>${message(row).slice(0, 200)}</span>`,
+  },
 ];
 
 /** @param {{ entries: Entry[], name: string, endpoints?: Endpoint[] }} props */
@@ -53,12 +89,21 @@ export function Instances({ entries, name, endpoints }) {
   const rows = useMemo(() => {
     const terms = parseFilter(text);
     const calls = new Map(endpoints?.map((row) => [`${row.Node} ${row.ID}`, row]));
-    return entries.map((entry) => ({ ...entry, calls: calls.get(`${entry.Node.Node} ${entry.Service.ID}`) })).filter((entry) => {
-      const { Node, Service, Checks } = entry;
-      return matches(terms, { text: [Service.ID, addressOf(entry)], tags: Service.Tags ?? [], nodes: [Node.Node], status: [worst(Checks), isEjected(entry) ? "ejected" : ""], meta: Service.Meta ?? {} });
-    });
+    return entries
+      .map((entry) => ({ ...entry, calls: calls.get(`${entry.Node.Node} ${entry.Service.ID}`) }))
+      .filter((entry) => {
+        const { Node, Service, Checks } = entry;
+        return matches(terms, {
+          text: [Service.ID, addressOf(entry)],
+          tags: Service.Tags ?? [],
+          nodes: [Node.Node],
+          status: [worst(Checks), isEjected(entry) ? "ejected" : ""],
+          meta: Service.Meta ?? {},
+        });
+      });
   }, [entries, text, endpoints]);
-  if (!entries.length) return html`<${IfReadable} what="instances" needs=${["service", "node"]}><${Empty} icon="services" title="No instances">None is registered under this name.<//><//>`;
+  if (!entries.length)
+    return html`<${IfReadable} what="instances" needs=${["service", "node"]}><${Empty} icon="services" title="No instances">None is registered under this name.<//><//>`;
   return html`<div class="tools">
       <${Filter} label="Filter instances" hint="ID, address, tag:v2, status:critical, node:n1, meta.zone=a" value=${text} change=${setText} />
       <span class="soft">${text ? `${rows.length.toLocaleString("en")} of ` : ""}${count(entries.length, "instance")}</span>

@@ -24,18 +24,27 @@ function deployments(changes) {
     if (time > (groups.at(-1)?.time ?? 0) + TOGETHER) groups.push({ time, actions: {} });
     (groups[groups.length - 1].actions[Action] ??= new Set()).add(ServiceID);
   }
-  const words = (/** @type {[string, Set<string>]} */ [action, ids]) => `${ids.size > 2 ? count(ids.size, "instance") : [...ids].join(" and ")} ${action}`;
+  const words = (/** @type {[string, Set<string>]} */ [action, ids]) =>
+    `${ids.size > 2 ? count(ids.size, "instance") : [...ids].join(" and ")} ${action}`;
   return groups.map(({ time, actions }) => ({ time, kind: "deployment", text: Object.entries(actions).map(words).join(", ") }));
 }
 
 /** @param {import("../../lib/history.js").Version} version @returns {Mark} */
 function ruleChange(version) {
   const [title, author] = [ENTRY_TITLES[version.Key.split("/")[0]], authorOf(version)];
-  return { time: Date.parse(version.Time ?? ""), kind: "rule", text: `${title} ${version.Action === "delete" ? "removed" : "changed"}${author && ` by ${author}`}` };
+  return {
+    time: Date.parse(version.Time ?? ""),
+    kind: "rule",
+    text: `${title} ${version.Action === "delete" ? "removed" : "changed"}${author && ` by ${author}`}`,
+  };
 }
 
 /** @param {import("./release.js").Decision} decision @returns {Mark} */
-const releaseChange = (decision) => ({ time: Date.parse(decision.Time ?? ""), kind: "rule", text: `Release of ${decision.Label} ${stateOf(decision)}` });
+const releaseChange = (decision) => ({
+  time: Date.parse(decision.Time ?? ""),
+  kind: "rule",
+  text: `Release of ${decision.Label} ${stateOf(decision)}`,
+});
 
 /**
  * The marks after a time, newest first, and why some may be missing.

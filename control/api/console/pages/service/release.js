@@ -26,7 +26,11 @@ const ACTIONS = [
   { label: "Resume", from: ["paused", "held"], effect: "The steps continue." },
   { label: "Promote", from: OPEN, effect: "The new version gets all calls now, without further comparison." },
   { label: "Abort", from: [...OPEN, "promoted"], effect: "The new version gets no calls until the next release." },
-  { label: "Clear", from: ["prepared", "aborted", "stopped"], effect: "The release is removed from the rules, so every version gets calls." },
+  {
+    label: "Clear",
+    from: ["prepared", "aborted", "stopped"],
+    effect: "The release is removed from the rules, so every version gets calls.",
+  },
 ];
 
 /** @param {string | null} name @returns {{ release?: Report, error: Error | null }} */
@@ -43,7 +47,8 @@ export function Release({ release: { Service, Plan, Current, Earlier, Waiting, O
   const { State, Label, Percent, Reason } = Current;
   const status = ["held", "stopped"].includes(State) ? "critical" : ["aborted", "paused"].includes(State) ? "warning" : "passing";
   const path = url`/v1/release/${Service}`;
-  const run = (/** @type {string} */ label) => (label === "Clear" ? write(path, undefined, "DELETE") : write(`${path}?${label.toLowerCase()}`));
+  const run = (/** @type {string} */ label) =>
+    label === "Clear" ? write(path, undefined, "DELETE") : write(`${path}?${label.toLowerCase()}`);
   const decisions = [...Earlier.filter((one) => one.Release === Current.Release), Current];
   return html`<section class="card release" aria-label="Release">
     <div class="card-head">
@@ -56,11 +61,13 @@ export function Release({ release: { Service, Plan, Current, Earlier, Waiting, O
       </div>
     </div>
     <p class="reason">${Waiting ? `Waiting for ${Waiting}` : Reason}.</p>
-    ${["running", "paused", "held"].includes(State) &&
-    html`<ol class="release-steps" aria-label="Steps">
+    ${
+      ["running", "paused", "held"].includes(State) &&
+      html`<ol class="release-steps" aria-label="Steps">
         ${[...new Set([...Plan.Steps, 100])].map((step) => html`<li class=${step <= Percent ? "reached" : ""}>${step} %</li>`)}
       </ol>
-      <${Version} name="New" figures=${New} /><${Version} name="Old" figures=${Old} />`}
+      <${Version} name="New" figures=${New} /><${Version} name="Old" figures=${Old} />`
+    }
     <details>
       <summary>Decisions, and what it cannot see</summary>
       ${decisions.map((one) => html`<p><span class="soft">${one.Time && time(one.Time)}</span> <strong>${stateOf(one)}</strong>: ${one.Reason}</p>`)}

@@ -19,11 +19,18 @@ export function Routing({ name, instances }) {
   const defaults = useEntry("service-defaults", name);
   const global = useEntry("proxy-defaults", "global");
   const [edited, setEdited] = useState(/** @type {{ kind: string } | null} */ (null));
-  const all = { "service-router": router.entry, "service-splitter": splitter.entry, "service-resolver": resolver.entry, "service-defaults": defaults.entry };
+  const all = {
+    "service-router": router.entry,
+    "service-splitter": splitter.entry,
+    "service-resolver": resolver.entry,
+    "service-defaults": defaults.entry,
+  };
   const missing = [router, splitter, resolver, defaults, global].find(({ data }) => !data.value);
   if (missing) return html`<${Show} data=${missing.data} what="the rules" />`;
-  const protocolOf = (/** @type {string} */ service) => entryOf(defaults.data.value, service)?.Protocol || global.entry?.Config?.protocol || "tcp";
-  const edit = (/** @type {keyof typeof all} */ kind) => html`<${EditButton} label=${all[kind] ? "Edit" : "Add"} open=${() => setEdited({ kind })} />`;
+  const protocolOf = (/** @type {string} */ service) =>
+    entryOf(defaults.data.value, service)?.Protocol || global.entry?.Config?.protocol || "tcp";
+  const edit = (/** @type {keyof typeof all} */ kind) =>
+    html`<${EditButton} label=${all[kind] ? "Edit" : "Add"} open=${() => setEdited({ kind })} />`;
 
   return html`<div class="stack routing">
     <p class="soft">
@@ -33,8 +40,9 @@ export function Routing({ name, instances }) {
     </p>
     <section class="card">
       <div class="card-head"><h2>1. Routes</h2>${edit("service-router")}</div>
-      ${router.entry?.Routes?.length
-        ? html`<ol class="rules">
+      ${
+        router.entry?.Routes?.length
+          ? html`<ol class="rules">
             ${router.entry.Routes.map((/** @type {any} */ route, /** @type {number} */ at) => {
               const effects = effectsOf(route);
               return html`<li key=${at}>
@@ -44,7 +52,8 @@ export function Routing({ name, instances }) {
             })}
             <li>All other calls → <strong>the split below</strong></li>
           </ol>`
-        : html`<p class="soft">All calls continue below, whatever their path or headers.</p>`}
+          : html`<p class="soft">All calls continue below, whatever their path or headers.</p>`
+      }
     </section>
     <section class="card">
       <div class="card-head"><h2>2. Split</h2>${edit("service-splitter")}</div>
@@ -52,10 +61,12 @@ export function Routing({ name, instances }) {
     </section>
     <section class="card">
       <div class="card-head"><h2>3. Instances</h2>${edit("service-resolver")}</div>
-      ${resolver.entry
-        ? html`${resolverRules(resolver.entry).map((line) => html`<p key=${line} class="text">${line}</p>`)}
+      ${
+        resolver.entry
+          ? html`${resolverRules(resolver.entry).map((line) => html`<p key=${line} class="text">${line}</p>`)}
             ${Object.keys(resolver.entry.Subsets ?? {}).length > 0 && html`<${Subsets} resolver=${resolver.entry} />`}`
-        : html`<p class="soft">Calls go to any usable instance.</p>`}
+          : html`<p class="soft">Calls go to any usable instance.</p>`
+      }
     </section>
     <section class="card">
       <div class="card-head"><h2>Defaults</h2>${edit("service-defaults")}</div>

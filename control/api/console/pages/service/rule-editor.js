@@ -47,7 +47,9 @@ export function RuleEditor({ kind, context, close }) {
   const Form = KINDS[kind].form;
   // The entry as it was when the dialog opened; a later change of another person is found by its index.
   const [stored] = useState(all[kind]);
-  const [text, setText] = useState(() => JSON.stringify(stored ? withoutIndexes(stored) : { Kind: kind, Name: name, ...KINDS[kind].first }, null, 2));
+  const [text, setText] = useState(() =>
+    JSON.stringify(stored ? withoutIndexes(stored) : { Kind: kind, Name: name, ...KINDS[kind].first }, null, 2),
+  );
   const [initial] = useState(text);
   const [asJson, setAsJson] = useState(false);
   const parsed = useMemo(() => {
@@ -95,9 +97,11 @@ export function RuleEditor({ kind, context, close }) {
       </fieldset>
       ${stored && html`<${Action} label="Remove the rule" title="Remove the rule?" danger run=${remove} done="The rule is removed.">Calls to ${name} continue as if this step were not there.<//>`}
     </div>
-    ${asJson || !draft
-      ? html`<label class="field"><span class="hidden">Entry as JSON</span><textarea rows="14" spellcheck=${false} value=${text} onInput=${(/** @type {{ currentTarget: HTMLTextAreaElement }} */ event) => setText(event.currentTarget.value)} /></label>`
-      : html`<${Form} entry=${draft} all=${all} change=${(/** @type {ConfigEntry} */ next) => setText(JSON.stringify(next, null, 2))} />`}
+    ${
+      asJson || !draft
+        ? html`<label class="field"><span class="hidden">Entry as JSON</span><textarea rows="14" spellcheck=${false} value=${text} onInput=${(/** @type {{ currentTarget: HTMLTextAreaElement }} */ event) => setText(event.currentTarget.value)} /></label>`
+        : html`<${Form} entry=${draft} all=${all} change=${(/** @type {ConfigEntry} */ next) => setText(JSON.stringify(next, null, 2))} />`
+    }
     ${needed.fields}
     ${parsed.error ? html`<${Problem} error=${new Error(parsed.error)} />` : refusal && html`<${Problem} error=${refusal} />`}
     ${draft && kind !== "service-defaults" && !refusal && html`<${Preview} kind=${kind} name=${name} all=${{ ...all, "service-resolver": needed.resolver, [kind]: draft }} />`}
@@ -146,15 +150,19 @@ function Effect({ kind, name, all }) {
   const resolver = all["service-resolver"];
   return html`<section class="preview">
     <h3>With this rule</h3>
-    ${kind === "service-router" &&
-    html`<ol class="rules">
+    ${
+      kind === "service-router" &&
+      html`<ol class="rules">
       ${(all[kind]?.Routes ?? []).map(
         (/** @type {any} */ route, /** @type {number} */ at) =>
           html`<li key=${at}><span class="text">${conditionOf(route)}</span> → <strong>${targetName(targetOf(route.Destination), name)}</strong></li>`,
       )}
-    </ol>`}
-    ${resolver?.Redirect?.Service
-      ? html`<p><${Icon} name="more" /> All calls go to ${resolver.Redirect.Service}.</p>`
-      : html`<${Shares} name=${name} shares=${shares(name, all["service-splitter"], resolver)} resolver=${resolver} />`}
+    </ol>`
+    }
+    ${
+      resolver?.Redirect?.Service
+        ? html`<p><${Icon} name="more" /> All calls go to ${resolver.Redirect.Service}.</p>`
+        : html`<${Shares} name=${name} shares=${shares(name, all["service-splitter"], resolver)} resolver=${resolver} />`
+    }
   </section>`;
 }

@@ -147,13 +147,15 @@ export function RouterForm({ entry, all, change }) {
       const http = route.Match?.HTTP ?? {};
       const to = route.Destination ?? {};
       const path = Object.keys(PATHS).find((kind) => http[kind] !== undefined) ?? "PathPrefix";
-      const match = (/** @type {any} */ HTTP) => update(replace(routes, at, set(route, "Match", Object.keys(HTTP).length ? { HTTP } : undefined)));
+      const match = (/** @type {any} */ HTTP) =>
+        update(replace(routes, at, set(route, "Match", Object.keys(HTTP).length ? { HTTP } : undefined)));
       const send = (/** @type {string} */ field, /** @type {any} */ value) => {
         const Destination = set(to, field, value);
         update(replace(routes, at, set(route, "Destination", nonEmpty(Destination))));
       };
       const [header, ...further] = http.Header ?? [];
-      const ask = (/** @type {any} */ test) => match(set(http, "Header", nonEmpty(test.Name || !test.Present ? [test, ...further] : further)));
+      const ask = (/** @type {any} */ test) =>
+        match(set(http, "Header", nonEmpty(test.Name || !test.Present ? [test, ...further] : further)));
       return html`<fieldset key=${at} class="form-route">
         <legend>Route ${at + 1}</legend>
         <div class="form-row">

@@ -10,7 +10,11 @@ import { count } from "../../lib/format.js";
 
 /** The kinds of config entries that a service has. @type {Record<string, string>} */
 export const ENTRY_TITLES = {
-  "service-router": "Routes", "service-splitter": "Split", "service-resolver": "Instance selection", "service-defaults": "Defaults", "service-intentions": "Intentions",
+  "service-router": "Routes",
+  "service-splitter": "Split",
+  "service-resolver": "Instance selection",
+  "service-defaults": "Defaults",
+  "service-intentions": "Intentions",
 };
 
 /** @param {Target} target @param {string} own the service that the rules belong to */
@@ -77,7 +81,7 @@ export function resolverRules(resolver) {
   if (DefaultSubset) lines.push(`Calls that name no subset go to ${DefaultSubset}.`);
   for (const [subset, over] of Object.entries(Failover ?? {})) {
     const targets = over.Targets?.length ? over.Targets : [over];
-    const names = targets.map((/** @type {any} */ to) => to.Datacenter ? `datacenter ${to.Datacenter}` : targetName(targetOf(to), Name));
+    const names = targets.map((/** @type {any} */ to) => (to.Datacenter ? `datacenter ${to.Datacenter}` : targetName(targetOf(to), Name)));
     lines.push(`Without a usable instance, ${subset === "*" ? "calls" : `calls to ${subset}`} go to ${names.join(", then ")}.`);
   }
   if (LoadBalancer?.Policy) lines.push(`Callers balance by ${LoadBalancer.Policy.replaceAll("_", " ")}.`);

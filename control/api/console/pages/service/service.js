@@ -46,7 +46,11 @@ export default function Service({ params: { name, tab } }) {
   const checks = useMemo(() => uniqueChecks(entries ?? []), [entries]);
   const failing = checks.filter(({ Status }) => Status !== "passing").length;
   const tabs = [
-    { key: "instances", label: html`Instances <span class="soft">${entries?.length}</span>`, show: () => html`<${Timeline} name=${name} /><${Instances} entries=${entries} name=${name} endpoints=${traffic?.Endpoints} />` },
+    {
+      key: "instances",
+      label: html`Instances <span class="soft">${entries?.length}</span>`,
+      show: () => html`<${Timeline} name=${name} /><${Instances} entries=${entries} name=${name} endpoints=${traffic?.Endpoints} />`,
+    },
     { key: "checks", label: failing ? `Checks, ${failing} failing` : "Checks", show: () => html`<${AllChecks} checks=${checks} />` },
     { key: "routing", label: "Routing", show: () => html`<${Routing} name=${name} instances=${entries} />` },
     { key: "callers", label: "Callers", show: () => html`<${Callers} name=${name} />` },
@@ -63,7 +67,7 @@ export default function Service({ params: { name, tab } }) {
     ${release?.InRules && html`<${Release} release=${release} />`}
     ${problem && html`<section class="card call-problem" aria-label="Failing calls"><${StatusBadge} status=${statusOf(problem)}>${problem.Text}<//><${Failures} problem=${problem} max=${5} /></section>`}
     <${Show} data=${data} what="this service">
-      ${() => needsSignIn ? html`<${IfReadable} what="services" needs=${["service", "node"]} />` : html`<${Tabs} tabs=${tabs} chosen=${tab === "topology" || tab === "intentions" ? "callers" : tab} href=${(/** @type {string} */ key) => link`services/${name}/` + key} />`}
+      ${() => (needsSignIn ? html`<${IfReadable} what="services" needs=${["service", "node"]} />` : html`<${Tabs} tabs=${tabs} chosen=${tab === "topology" || tab === "intentions" ? "callers" : tab} href=${(/** @type {string} */ key) => link`services/${name}/` + key} />`)}
     <//>
     ${releaseError && html`<p class="note">The release cannot be read: ${releaseError.message}</p>`}
     <${Unmeasured} error=${error} />`;
@@ -82,7 +86,8 @@ const CHECKS_MAX = 100;
 
 /** @param {{ checks: Check[] }} props */
 function AllChecks({ checks }) {
-  if (!checks.length) return html`<${IfReadable} what="checks" needs=${["service", "node"]}><${Empty} title="No checks">Without a check, an instance counts as passing.<//><//>`;
+  if (!checks.length)
+    return html`<${IfReadable} what="checks" needs=${["service", "node"]}><${Empty} title="No checks">Without a check, an instance counts as passing.<//><//>`;
   const shown = [...checks].sort((a, b) => Number(a.Status === "passing") - Number(b.Status === "passing")).slice(0, CHECKS_MAX);
   const of = (/** @type {Check} */ { Node, ServiceID, ServiceName }) =>
     ServiceID

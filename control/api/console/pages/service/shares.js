@@ -24,7 +24,11 @@ function Row({ name, share, resolver }) {
   const subset = own && share.subset ? resolver?.Subsets?.[share.subset] : undefined;
   const missing = own && share.subset !== "" && !subset;
   const filter = subset?.Filter;
-  const path = missing ? null : filter ? url`/v1/health/service/${service}?stale&filter=${filter}` : url`/v1/health/service/${service}?stale`;
+  const path = missing
+    ? null
+    : filter
+      ? url`/v1/health/service/${service}?stale&filter=${filter}`
+      : url`/v1/health/service/${service}?stale`;
   const data = useData(path, [["service", service]]);
   /** @type {{ Checks: import("../../parts/status.js").Check[] }[]} */
   const rows = data.value ?? [];
@@ -33,10 +37,12 @@ function Row({ name, share, resolver }) {
     <span class="share">${share.weight.toLocaleString("en")} %</span>
     <span class="share-bar" aria-hidden="true"><span style=${{ width: `${Math.min(100, share.weight)}%` }}></span></span>
     <span class="target">${targetName({ ...share, service }, name)}</span>
-    ${missing
-      ? html`<${StatusBadge} status="critical">No such subset<//>`
-      : data.error
-        ? html`<${StatusBadge} status="critical"><span class="text">${data.error.message}</span><//>`
-        : data.value && html`<${StatusBadge} status=${usable ? "passing" : "critical"}>${usable} of ${rows.length} instances usable<//>`}
+    ${
+      missing
+        ? html`<${StatusBadge} status="critical">No such subset<//>`
+        : data.error
+          ? html`<${StatusBadge} status="critical"><span class="text">${data.error.message}</span><//>`
+          : data.value && html`<${StatusBadge} status=${usable ? "passing" : "critical"}>${usable} of ${rows.length} instances usable<//>`
+    }
   </li>`;
 }

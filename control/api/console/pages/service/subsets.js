@@ -5,12 +5,20 @@
 /** @typedef {{ name: string, filter: string }} Subset */
 
 /** The name of a subset is a DNS label. @param {string} text */
-const label = (text) => text.toLowerCase().replace(/[^a-z0-9]+/g, "-").slice(0, 59).replace(/^-|-$/g, "") || "canary";
+const label = (text) =>
+  text
+    .toLowerCase()
+    .replace(/[^a-z0-9]+/g, "-")
+    .slice(0, 59)
+    .replace(/^-|-$/g, "") || "canary";
 
 /** The subsets that contain an instance, the most telling first. @param {Entry} entry @returns {Subset[]} */
 function subsetsOf({ Service: { ID, Tags, Meta } }) {
   const quote = JSON.stringify;
-  const equals = (/** @type {string} */ field, /** @type {string} */ value) => ({ name: label(value), filter: `${field} == ${quote(value)}` });
+  const equals = (/** @type {string} */ field, /** @type {string} */ value) => ({
+    name: label(value),
+    filter: `${field} == ${quote(value)}`,
+  });
   const meta = Object.entries(Meta ?? {}).filter(([key]) => !key.startsWith("callboard-"));
   return [
     ...(Meta?.version ? [equals("Service.Meta.version", Meta.version)] : []),

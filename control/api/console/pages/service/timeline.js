@@ -27,9 +27,13 @@ export function Timeline({ name, instance }) {
   const notes = [
     error ? `The last hour cannot be read: ${error.message}` : !report && "Reading the last hour …",
     report && !hasCalls && "No calls to chart. The calls of SDKs and sidecars appear here within half a minute.",
-    report?.ShortenedBy === "leader" && report.Total.Rate.length && `Data since ${time(report.StartMs)}, when this leader got its first report.`,
-    report?.ShortenedBy === "memory" && `Data since ${time(report.StartMs)}: the leader dropped older data to stay within its memory limit.`,
-    report?.Omitted && `These are the instances with the most errors, then the slowest; ${report.Omitted} more have charts on their own pages.`,
+    report?.ShortenedBy === "leader" &&
+      report.Total.Rate.length &&
+      `Data since ${time(report.StartMs)}, when this leader got its first report.`,
+    report?.ShortenedBy === "memory" &&
+      `Data since ${time(report.StartMs)}: the leader dropped older data to stay within its memory limit.`,
+    report?.Omitted &&
+      `These are the instances with the most errors, then the slowest; ${report.Omitted} more have charts on their own pages.`,
     filtered && "Callers and nodes that the token may not read are left out.",
   ].filter(Boolean);
   return html`<section class="card stack timeline" aria-label="Last hour">
@@ -50,17 +54,25 @@ function Charts({ name, report: { StartMs, StepMs, Total, Instances }, all }) {
   const [step, span] = [Math.min(cursor ?? steps, steps - 1), steps * StepMs];
   // By name, so that colours stay when the ranking changes.
   /** @type {Series[]} */
-  const series = Instances.map((lines) => ({ ...lines, key: `${lines.ID} ${lines.Node}` })).sort((a, b) => byName(a.key, b.key)).map((lines, at) => ({ ...lines, style: `series-${at}` }));
+  const series = Instances.map((lines) => ({ ...lines, key: `${lines.ID} ${lines.Node}` }))
+    .sort((a, b) => byName(a.key, b.key))
+    .map((lines, at) => ({ ...lines, style: `series-${at}` }));
   if (all === Total) series.push({ ...Total, ID: "", Node: "", key: "total", style: "total" });
   const lines = (/** @type {(lines: Lines) => Values} */ values) =>
-    series.map((one) => ({ key: one.key, style: highlighted && highlighted !== one.key ? `${one.style} faint` : one.style, values: values(one) }));
+    series.map((one) => ({
+      key: one.key,
+      style: highlighted && highlighted !== one.key ? `${one.style} faint` : one.style,
+      values: values(one),
+    }));
   const highest = (/** @type {keyof Lines} */ field) => Math.max(...series.flatMap((one) => one[field]).map(Number));
   const shared = {
     steps,
     cursor: cursor === null ? null : step,
     point: setCursor,
     marks: marks.map(({ time, kind }) => ({ at: Math.min(1, (time - StartMs) / span), kind })),
-    times: [0, 0.5, 1].map((at) => new Date(StartMs + at * span).toLocaleTimeString([], { timeStyle: span < 180_000 ? "medium" : "short" })),
+    times: [0, 0.5, 1].map((at) =>
+      new Date(StartMs + at * span).toLocaleTimeString([], { timeStyle: span < 180_000 ? "medium" : "short" }),
+    ),
   };
   return html`<div class="charts">
       <${Chart} ...${shared} title="Success rate" unit=" %" reading=${successRate(ratesAt(all, step)) || "–"}
@@ -95,10 +107,12 @@ function Marks({ marks, error }) {
   const number = (/** @type {string} */ wanted) => marks.filter(({ kind }) => kind === wanted).length;
   return html`<div class="marks">
     <p class="soft"><span class="mark deployment">${count(number("deployment"), "deployment")}</span><span class="mark rule">${count(number("rule"), "rule change")}</span></p>
-    ${marks.length > 0 &&
-    html`<ul tabindex="0" aria-label="Deployments and rule changes">
+    ${
+      marks.length > 0 &&
+      html`<ul tabindex="0" aria-label="Deployments and rule changes">
       ${marks.map((mark) => html`<li><span class="soft mark ${mark.kind}">${time(mark.time)}</span><span>${mark.text}</span></li>`)}
-    </ul>`}
+    </ul>`
+    }
     ${error && html`<p class="soft">Some may be missing: ${error.message}</p>`}
   </div>`;
 }

@@ -11,7 +11,8 @@ import { BOX, layout } from "./layout.js";
 const LINES_MAX = 40;
 
 /** The volume, and the ejections or else the latency. @param {Edge} calls */
-const details = ({ Rate, Ejected, P99Ms }) => `${figure(Rate)}/s${Ejected ? ` · ${Ejected} ejected` : P99Ms === null ? "" : ` · p99 ${latency(P99Ms)}`}`;
+const details = ({ Rate, Ejected, P99Ms }) =>
+  `${figure(Rate)}/s${Ejected ? ` · ${Ejected} ejected` : P99Ms === null ? "" : ` · p99 ${latency(P99Ms)}`}`;
 
 /** @param {{ edges: Edge[], services: Edge[], focus: string, choose: (name: string) => void }} props */
 export function Graph({ edges, services, focus, choose }) {
@@ -31,14 +32,16 @@ export function Graph({ edges, services, focus, choose }) {
             return html`<path key=${edgeKey(edge)} class="${toneOf(edge.ErrorShare)} ${edge.Rate ? "" : "idle"}" d=${path} stroke-width=${1 + 3 * Math.sqrt(edge.Rate / most)} ...${{ [back ? "marker-start" : "marker-end"]: "url(#arrow)" }} />`;
           })}
         </svg>
-        ${[...places].sort(([, a], [, b]) => a.x - b.x || a.y - b.y).map(([name, { x, y }]) => {
-          const calls = services.find(({ Service }) => Service === name);
-          const style = { left: `${x}px`, top: `${y - BOX.height / 2}px`, width: `${BOX.width}px`, height: `${BOX.height}px` };
-          return html`<button key=${name} type="button" class=${toneOf(calls?.ErrorShare ?? 0) || (calls?.Ejected ? "warning" : "")} style=${style} aria-pressed=${name === focus} onClick=${() => choose(name === focus ? "" : name)}>
+        ${[...places]
+          .sort(([, a], [, b]) => a.x - b.x || a.y - b.y)
+          .map(([name, { x, y }]) => {
+            const calls = services.find(({ Service }) => Service === name);
+            const style = { left: `${x}px`, top: `${y - BOX.height / 2}px`, width: `${BOX.width}px`, height: `${BOX.height}px` };
+            return html`<button key=${name} type="button" class=${toneOf(calls?.ErrorShare ?? 0) || (calls?.Ejected ? "warning" : "")} style=${style} aria-pressed=${name === focus} onClick=${() => choose(name === focus ? "" : name)}>
             <strong>${name}</strong>${calls && html`<span class="rate"><${Success} of=${calls} /><span class="hidden"> success</span></span>`}
             <small>${calls ? details(calls) : "No callers"}</small>
           </button>`;
-        })}
+          })}
       </div>
     </div>
     <figcaption class="soft">

@@ -33,7 +33,8 @@ export function layout(edges) {
     const back = from.column > to.column;
     const [first, last] = back ? [to, from] : [from, to];
     const chain = [first];
-    for (let column = first.column + 1; column < last.column; column++) chain.push({ column, height: 0, before: chain.slice(-1), x: 0, y: 0 });
+    for (let column = first.column + 1; column < last.column; column++)
+      chain.push({ column, height: 0, before: chain.slice(-1), x: 0, y: 0 });
     last.before.push(...chain.slice(-1));
     return { chain: [...chain, last], back };
   });
@@ -55,7 +56,11 @@ export function layout(edges) {
   const lines = chains.map(({ chain, back }) => {
     // Calls in both directions lie beside each other.
     const shift = back ? 16 : 0;
-    const curves = chain.slice(1).map(({ x, y }, at) => `H${x - GAP.x + 8}C${x - GAP.x / 2} ${chain[at].y + shift} ${x - GAP.x / 2} ${y + shift} ${x - 8} ${y + shift}`);
+    const curves = chain
+      .slice(1)
+      .map(
+        ({ x, y }, at) => `H${x - GAP.x + 8}C${x - GAP.x / 2} ${chain[at].y + shift} ${x - GAP.x / 2} ${y + shift} ${x - 8} ${y + shift}`,
+      );
     return { path: `M${chain[0].x + BOX.width + (back ? 7 : 0)} ${chain[0].y + shift}${curves.join("")}${back ? "h8" : ""}`, back };
   });
   return { places, lines, width: columns.length * (BOX.width + GAP.x) - GAP.x, height };

@@ -3,11 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use callboard_cluster::acl::Access;
 use callboard_cluster::acl::login;
 use callboard_proto::Index;
-use callboard_proto::acl::Level;
 use callboard_proto::acl::rows::{AuthMethodRow, BindingRuleRow};
 use callboard_proto::api::acl::{AuthMethod, BindVars, BindingRule};
+use callboard_proto::api::query::ReadOptions;
 use callboard_proto::duration::GoDuration;
 use callboard_proto::filter::shapes::{AuthMethods, BindingRules};
 use callboard_proto::text::Text;
@@ -16,11 +17,12 @@ use http::StatusCode;
 
 use super::input::{description, name, uuid};
 use super::read::{row, rows};
-use crate::input::clip;
-use crate::reply::{Failure, Response, json};
-use crate::request::Call;
-use crate::route::{Route, delete, get, put};
-use crate::route_schema::*;
+use crate::guard::input::clip;
+use crate::query::Query;
+use crate::request::call::Call;
+use crate::response::reply::{Failure, Response, json};
+use crate::route::schema::*;
+use crate::route::{Mark, Route, delete, put, query};
 
 /// The longest name of an auth method.
 const NAME_MAX: usize = 128;
@@ -29,55 +31,46 @@ const KINDS: [&str; 4] = ["aws-iam", "jwt", "kubernetes", "oidc"];
 const WHICH: &[Parameter] = &[parameter("authmethod", "Return only rules of this auth method", Value::Text)];
 
 pub(crate) const ROUTES: &[Route] = &[
-    Route {
-        path: "/v1/acl/auth-methods",
-        operations: &[get("List auth methods without their settings", |call| Box::pin(methods(call)))
-            .with(&[READ, FILTER])
-            .returns(schema_of::<Vec<AuthMethod>>())],
-    },
-    Route {
-        path: "/v1/acl/auth-method",
-        operations: &[put("Create an auth method", |call| Box::pin(create_method(call)))
-            .accepts(schema_of::<AuthMethod>())
-            .returns(schema_of::<AuthMethod>())],
-    },
-    Route {
-        path: "/v1/acl/auth-method/",
-        operations: &[
-            get("Read an auth method", |call| Box::pin(method(call))).with(&[READ]).returns(schema_of::<AuthMethod>()),
-            put("Update an auth method", |call| Box::pin(change_method(call)))
-                .accepts(schema_of::<AuthMethod>())
-                .returns(schema_of::<AuthMethod>()),
-            delete("Delete an auth method with its binding rules and tokens", |call| Box::pin(remove_method(call)))
-                .returns(schema_of::<bool>()),
-        ],
-    },
-    Route {
-        path: "/v1/acl/binding-rules",
-        operations: &[get("List binding rules", |call| Box::pin(rules(call)))
-            .with(&[READ, FILTER, WHICH])
-            .returns(schema_of::<Vec<BindingRule>>())],
-    },
-    Route {
-        path: "/v1/acl/binding-rule",
-        operations: &[put("Create a binding rule", |call| Box::pin(create_rule(call)))
-            .accepts(schema_of::<BindingRule>())
-            .returns(schema_of::<BindingRule>())],
-    },
-    Route {
-        path: "/v1/acl/binding-rule/",
-        operations: &[
-            get("Read a binding rule", |call| Box::pin(rule(call)))
-                .of("id")
-                .with(&[READ])
-                .returns(schema_of::<BindingRule>()),
-            put("Update a binding rule", |call| Box::pin(change_rule(call)))
-                .of("id")
-                .accepts(schema_of::<BindingRule>())
-                .returns(schema_of::<BindingRule>()),
-            delete("Delete a binding rule", |call| Box::pin(remove_rule(call))).of("id").returns(schema_of::<bool>()),
-        ],
-    },
+    query("/v1/acl/auth-methods", "List auth methods without their settings", methods)
+        .with(&[READ, FILTER])
+        .returns(schema_of::<Vec<AuthMethod>>())
+        .marked(Mark::AccessControl),
+    put("/v1/acl/auth-method", "Create an auth method", |call| Box::pin(create_method(call)))
+        .accepts(schema_of::<AuthMethod>())
+        .returns(schema_of::<AuthMethod>())
+        .manages_access(),
+    query("/v1/acl/auth-method/{name}", "Read an auth method", method)
+        .with(&[READ])
+        .returns(schema_of::<AuthMethod>())
+        .marked(Mark::AccessControl),
+    put("/v1/acl/auth-method/{name}", "Update an auth method", |call| Box::pin(change_method(call)))
+        .accepts(schema_of::<AuthMethod>())
+        .returns(schema_of::<AuthMethod>())
+        .manages_access(),
+    delete("/v1/acl/auth-method/{name}", "Delete an auth method with its binding rules and tokens", |call| {
+        Box::pin(remove_method(call))
+    })
+    .returns(schema_of::<bool>())
+    .manages_access(),
+    query("/v1/acl/binding-rules", "List binding rules", rules)
+        .with(&[READ, FILTER, WHICH])
+        .returns(schema_of::<Vec<BindingRule>>())
+        .marked(Mark::AccessControl),
+    put("/v1/acl/binding-rule", "Create a binding rule", |call| Box::pin(create_rule(call)))
+        .accepts(schema_of::<BindingRule>())
+        .returns(schema_of::<BindingRule>())
+        .manages_access(),
+    query("/v1/acl/binding-rule/{id}", "Read a binding rule", rule)
+        .with(&[READ])
+        .returns(schema_of::<BindingRule>())
+        .marked(Mark::AccessControl),
+    put("/v1/acl/binding-rule/{id}", "Update a binding rule", |call| Box::pin(change_rule(call)))
+        .accepts(schema_of::<BindingRule>())
+        .returns(schema_of::<BindingRule>())
+        .manages_access(),
+    delete("/v1/acl/binding-rule/{id}", "Delete a binding rule", |call| Box::pin(remove_rule(call)))
+        .returns(schema_of::<bool>())
+        .manages_access(),
 ];
 
 fn shown_method(row: &AuthMethodRow) -> AuthMethod {
@@ -109,42 +102,41 @@ fn shown_rule(row: &BindingRuleRow) -> BindingRule {
     }
 }
 
-async fn methods(call: &Call<'_>) -> Result<Response, Failure> {
+fn methods(_: &Call<'_>, options: ReadOptions) -> Result<Query, Failure> {
     let listed = |row: &Arc<AuthMethodRow>| AuthMethod { config: None, ..shown_method(row) };
-    rows::<AuthMethods, _>(call, AclTopic::AuthMethods, |registry| registry.acl_auth_methods().map(listed).collect())
-        .await
+    rows::<AuthMethods, _>(&options, AclTopic::AuthMethods, move |registry, _| {
+        registry.acl_auth_methods().map(listed).collect()
+    })
 }
 
-async fn method(call: &Call<'_>) -> Result<Response, Failure> {
-    call.acl_enabled()?;
+fn method(call: &Call<'_>, _: ReadOptions) -> Result<Query, Failure> {
     let name: Text = call.argument("Missing auth method name")?.into();
-    let shown = |registry: &Registry| registry.acl_auth_method(&name).map(|row| shown_method(row));
-    row(call, AclTopic::AuthMethods, shown, (StatusCode::NOT_FOUND, "Auth method not found")).await
+    let shown = move |registry: &Registry| registry.acl_auth_method(&name).map(|row| shown_method(row));
+    Ok(row(AclTopic::AuthMethods, shown, (StatusCode::NOT_FOUND, "Auth method not found")))
 }
 
-async fn rules(call: &Call<'_>) -> Result<Response, Failure> {
+fn rules(call: &Call<'_>, options: ReadOptions) -> Result<Query, Failure> {
     let of = call.params.filled("authmethod").map(str::to_owned);
     let wanted =
-        |row: &&Arc<BindingRuleRow>| of.as_ref().is_none_or(|method| row.auth_method.eq_ignore_ascii_case(method));
-    let shown = |registry: &Registry| registry.acl_binding_rules().filter(wanted).map(|row| shown_rule(row)).collect();
-    rows::<BindingRules, BindingRule>(call, AclTopic::BindingRules, shown).await
+        move |row: &&Arc<BindingRuleRow>| of.as_ref().is_none_or(|method| row.auth_method.eq_ignore_ascii_case(method));
+    let shown = move |registry: &Registry, _: &Access| {
+        registry.acl_binding_rules().filter(&wanted).map(|row| shown_rule(row)).collect()
+    };
+    rows::<BindingRules, BindingRule>(&options, AclTopic::BindingRules, shown)
 }
 
-async fn rule(call: &Call<'_>) -> Result<Response, Failure> {
-    call.acl_enabled()?;
+fn rule(call: &Call<'_>, _: ReadOptions) -> Result<Query, Failure> {
     let id: Text = call.argument("Missing binding rule ID")?.into();
-    let shown = |registry: &Registry| registry.acl_binding_rule(&id).map(|row| shown_rule(row));
-    row(call, AclTopic::BindingRules, shown, (StatusCode::NOT_FOUND, "Binding rule not found")).await
+    let shown = move |registry: &Registry| registry.acl_binding_rule(&id).map(|row| shown_rule(row));
+    Ok(row(AclTopic::BindingRules, shown, (StatusCode::NOT_FOUND, "Binding rule not found")))
 }
 
 async fn create_method(call: &mut Call<'_>) -> Result<Response, Failure> {
-    call.acl_permit(Level::Write)?;
     let request: AuthMethod = call.acl_body("AuthMethod").await?;
     put_method(call, request, Write::Create).await
 }
 
 async fn change_method(call: &mut Call<'_>) -> Result<Response, Failure> {
-    call.acl_permit(Level::Write)?;
     let name = call.argument("Missing auth method name")?.to_owned();
     let request: AuthMethod = call.acl_body("AuthMethod").await?;
     if !request.name.is_empty() && request.name != name {
@@ -190,14 +182,12 @@ async fn put_method(call: &Call<'_>, request: AuthMethod, write: Write) -> Resul
 }
 
 async fn remove_method(call: &Call<'_>) -> Result<Response, Failure> {
-    call.acl_permit(Level::Write)?;
     let name = call.argument("Missing auth method name")?.into();
     call.api.cluster.propose(Command::Acl(AclCommand::AuthMethodDelete { name })).await?;
     Ok(json(&true, call.pretty()))
 }
 
 async fn create_rule(call: &mut Call<'_>) -> Result<Response, Failure> {
-    call.acl_permit(Level::Write)?;
     let request: BindingRule = call.acl_body("BindingRule").await?;
     if !request.id.is_empty() {
         return Err(Failure::BadRequest("Cannot specify the ID when creating a new binding rule".to_owned()));
@@ -206,7 +196,6 @@ async fn create_rule(call: &mut Call<'_>) -> Result<Response, Failure> {
 }
 
 async fn change_rule(call: &mut Call<'_>) -> Result<Response, Failure> {
-    call.acl_permit(Level::Write)?;
     let id: Text = call.argument("Missing binding rule ID")?.into();
     let request: BindingRule = call.acl_body("BindingRule").await?;
     if !request.id.is_empty() && *request.id != *id {
@@ -236,7 +225,6 @@ async fn put_rule(call: &Call<'_>, id: Text, request: BindingRule, write: Write)
 }
 
 async fn remove_rule(call: &Call<'_>) -> Result<Response, Failure> {
-    call.acl_permit(Level::Write)?;
     let id: Text = call.argument("Missing binding rule ID")?.into();
     uuid("binding rule ID", &id)?;
     call.api.cluster.propose(Command::Acl(AclCommand::BindingRuleDelete { id })).await?;

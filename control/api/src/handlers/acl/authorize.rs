@@ -5,28 +5,26 @@ use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::acl::Authorization;
 use serde_json::json;
 
-use crate::input::clip;
-use crate::reply::{Failure, Response, json};
-use crate::request::Call;
-use crate::route::{Route, get, post, ready};
-use crate::route_schema::*;
+use crate::guard::input::clip;
+use crate::request::call::Call;
+use crate::response::reply::{Failure, Response, json};
+use crate::route::schema::*;
+use crate::route::{Mark, Route, get, post, ready};
 
 /// The maximum number of permission checks in one request.
 const QUESTIONS_MAX: usize = 1024;
 
 pub(crate) const ROUTES: &[Route] = &[
-    Route {
-        path: "/v1/acl/replication",
-        operations: &[get("Show the status of ACL replication", |call| ready(replication(call)))
-            .returns(Body::Object(REPLICATION))],
-    },
-    Route {
-        path: "/v1/internal/acl/authorize",
-        operations: &[post("Check several permissions of the caller's token", |call| Box::pin(authorize(call)))
-            .with(&[WHOSE])
-            .accepts(schema_of::<Vec<Authorization>>())
-            .returns(schema_of::<Vec<Authorization>>())],
-    },
+    get("/v1/acl/replication", "Show the status of ACL replication", |call| ready(replication(call)))
+        .returns(Body::Object(REPLICATION))
+        .marked(Mark::AccessControl),
+    post("/v1/internal/acl/authorize", "Check several permissions of the caller's token", |call| {
+        Box::pin(authorize(call))
+    })
+    .with(&[WHOSE])
+    .accepts(schema_of::<Vec<Authorization>>())
+    .returns(schema_of::<Vec<Authorization>>())
+    .marked(Mark::AccessControl),
 ];
 
 const WHOSE: &[Parameter] = &[parameter(
@@ -46,8 +44,8 @@ const REPLICATION: &[Member] = &[
 ];
 
 fn replication(call: &Call<'_>) -> Result<Response, Failure> {
-    call.acl_enabled()?;
-    let (is_on, state) = (call.api.replication.is_secondary(), call.api.replication.status());
+    let is_on = call.api.replication.is_secondary();
+    let state = call.api.replication.status();
     let (source, kind) = if is_on { (call.api.links.primary(), "tokens") } else { Default::default() };
     let index = call.api.links.primary_row().filter(|_| is_on).unwrap_or_default().replicated;
     let (failed, reason) = state.failure.unzip();
@@ -55,7 +53,7 @@ fn replication(call: &Call<'_>) -> Result<Response, Failure> {
         let since = time.and_then(|time| time.duration_since(std::time::UNIX_EPOCH).ok());
         since.map_or_else(
             || "0001-01-01T00:00:00Z".into(),
-            |since| crate::timestamp::rfc3339(since.as_secs().cast_signed()),
+            |since| crate::response::timestamp::rfc3339(since.as_secs().cast_signed()),
         )
     });
     let status = json!({
@@ -67,7 +65,6 @@ fn replication(call: &Call<'_>) -> Result<Response, Failure> {
 }
 
 async fn authorize(call: &mut Call<'_>) -> Result<Response, Failure> {
-    call.acl_enabled()?;
     let mut questions: Vec<Authorization> = call.acl_body("Authorization").await?;
     if questions.len() > QUESTIONS_MAX {
         let text = format!("{} permission checks given; at most {QUESTIONS_MAX} are accepted", questions.len());
@@ -76,7 +73,7 @@ async fn authorize(call: &mut Call<'_>) -> Result<Response, Failure> {
     let access = match call.params.filled("accessor") {
         None => call.access()?,
         Some(accessor) => {
-            call.acl_permit(Level::Read)?;
+            call.permit(Resource::Acl, "", Level::Read)?;
             let registry = call.api.cluster.registry();
             if accessor != ANONYMOUS && registry.acl_token(accessor).is_none() {
                 return Err(Failure::NotFound(format!("Cannot find token {:?}", clip(accessor))));

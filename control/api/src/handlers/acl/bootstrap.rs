@@ -2,8 +2,8 @@
 
 use callboard_cluster::acl::{Secret, TokenUse, UnknownToken, now, seed};
 use callboard_proto::Index;
+use callboard_proto::acl::Level;
 use callboard_proto::acl::rows::MANAGEMENT;
-use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::acl::{AgentTokenRequest, BootstrapRequest, Token};
 use callboard_proto::api::decode::{Unknown, from_slice};
 use callboard_registry::{AclCommand, Command};
@@ -11,31 +11,26 @@ use tracing::warn;
 
 use super::input::uuid;
 use super::show::shown;
-use crate::input::clip;
-use crate::reply::{self, Failure, Response, json};
-use crate::request::{BODY_MAX, Call};
-use crate::route::{Route, put};
-use crate::route_schema::*;
+use crate::guard::input::clip;
+use crate::request::call::{BODY_MAX, Call};
+use crate::response::reply::{self, Failure, Response, json};
+use crate::route::schema::*;
+use crate::route::{Mark, Right, Route, put};
 
 pub(crate) const ROUTES: &[Route] = &[
-    Route {
-        path: "/v1/acl/bootstrap",
-        operations: &[put("Create the first management token", |call| Box::pin(bootstrap(call)))
-            .accepts(maybe::<BootstrapRequest>())
-            .returns(schema_of::<Token>())],
-    },
-    Route {
-        path: "/v1/agent/token/",
-        operations: &[put("Replace a token that this node uses", |call| Box::pin(agent_token(call)))
-            .of("use")
-            .accepts(schema_of::<AgentTokenRequest>())
-            .local()
-            .returns(Body::Empty)],
-    },
+    put("/v1/acl/bootstrap", "Create the first management token", |call| Box::pin(bootstrap(call)))
+        .accepts(maybe::<BootstrapRequest>())
+        .returns(schema_of::<Token>())
+        .marked(Mark::AccessControl)
+        .marked(Mark::Referring),
+    put("/v1/agent/token/{use}", "Replace a token that this node uses", |call| Box::pin(agent_token(call)))
+        .accepts(schema_of::<AgentTokenRequest>())
+        .of_agent()
+        .marked(Mark::AccessControl)
+        .needs(Right::Agent(Level::Write)),
 ];
 
 async fn bootstrap(call: &mut Call<'_>) -> Result<Response, Failure> {
-    call.acl_enabled()?;
     let body = call.body(BODY_MAX).await?;
     if call.api.replication.is_secondary() {
         return Err(Failure::Refused(format!(
@@ -57,7 +52,8 @@ async fn bootstrap(call: &mut Call<'_>) -> Result<Response, Failure> {
     };
     let secret = Secret::new(&secret);
     let reset = reset(call);
-    let (settings, registry) = (call.api.acl.settings(), call.api.cluster.registry());
+    let settings = call.api.acl.settings();
+    let registry = call.api.cluster.registry();
     if registry.acl_policy(MANAGEMENT).is_none() {
         // The leader has just been elected, and has not written the policy of the token yet.
         let management = settings.initial_management.as_ref();
@@ -107,8 +103,6 @@ fn reset(call: &Call<'_>) -> Option<Index> {
 }
 
 async fn agent_token(call: &mut Call<'_>) -> Result<Response, Failure> {
-    call.acl_enabled()?;
-    call.permit(Resource::Agent, call.api.identity.node_name.as_str(), Level::Write)?;
     let token_use = TokenUse::from_name(call.rest);
     let token_use = token_use.ok_or_else(|| Failure::NotFound(format!("Token {:?} is unknown", clip(call.rest))))?;
     let body = call.body(BODY_MAX).await?;

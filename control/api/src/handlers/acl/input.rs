@@ -6,16 +6,15 @@ use std::collections::BTreeSet;
 
 use callboard_proto::acl::rows::{NodeIdentityRow, ServiceIdentityRow, Sources, TemplatedRow};
 use callboard_proto::acl::templates::Template;
-use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::acl::{Given, Link, NodeIdentity, ServiceIdentity, TemplateVariables, TemplatedPolicy};
 use callboard_proto::api::decode::{Unknown, from_slice};
 use callboard_proto::text::Text;
 use callboard_registry::Registry;
 use serde::de::DeserializeOwned;
 
-use crate::input::clip;
-use crate::reply::Failure;
-use crate::request::{BODY_MAX, Call};
+use crate::guard::input::clip;
+use crate::request::call::{BODY_MAX, Call};
+use crate::response::reply::Failure;
 
 /// The maximum number of links of one kind in a token or role.
 const LINKS_MAX: usize = 256;
@@ -24,17 +23,6 @@ const NAME_MAX: usize = 256;
 const DESCRIPTION_MAX: usize = 4096;
 
 impl Call<'_> {
-    /// Rejects the request if access control is off.
-    pub(crate) fn acl_enabled(&self) -> Result<(), Failure> {
-        if self.api.acl.is_enabled() { Ok(()) } else { Err(Failure::NoAccessControl) }
-    }
-
-    /// Rejects the request if access control is off or the caller lacks the permission `acl`.
-    pub(crate) fn acl_permit(&self, level: Level) -> Result<(), Failure> {
-        self.acl_enabled()?;
-        self.permit(Resource::Acl, "", level)
-    }
-
     /// Parses the request body.
     pub(crate) async fn acl_body<T: DeserializeOwned>(&mut self, what: &str) -> Result<T, Failure> {
         let body = self.body(BODY_MAX).await?;

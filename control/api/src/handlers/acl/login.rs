@@ -5,29 +5,25 @@ use callboard_proto::api::acl::{LoginRequest, Token};
 use callboard_registry::{AclCommand, Command, Write};
 
 use super::show::shown;
-use crate::input::clip;
-use crate::reply::{Failure, Response, json};
-use crate::request::Call;
-use crate::route::{Route, post};
-use crate::route_schema::*;
+use crate::guard::input::clip;
+use crate::request::call::Call;
+use crate::response::reply::{Failure, Response, json};
+use crate::route::schema::*;
+use crate::route::{Mark, Route, post};
 
 pub(crate) const ROUTES: &[Route] = &[
-    Route {
-        path: "/v1/acl/login",
-        operations: &[post("Log in: exchange a JWT for a token", |call| Box::pin(log_in(call)))
-            .accepts(schema_of::<LoginRequest>())
-            .returns(schema_of::<Token>())],
-    },
-    Route {
-        path: "/v1/acl/logout",
-        operations: &[post("Log out: delete the token that a login created", |call| Box::pin(log_out(call)))
-            .accepts(Body::Empty)
-            .returns(schema_of::<bool>())],
-    },
+    post("/v1/acl/login", "Log in: exchange a JWT for a token", |call| Box::pin(log_in(call)))
+        .accepts(schema_of::<LoginRequest>())
+        .returns(schema_of::<Token>())
+        .marked(Mark::AccessControl)
+        .marked(Mark::Referring),
+    post("/v1/acl/logout", "Log out: delete the token that a login created", |call| Box::pin(log_out(call)))
+        .returns(schema_of::<bool>())
+        .marked(Mark::AccessControl)
+        .marked(Mark::Referring),
 ];
 
 async fn log_in(call: &mut Call<'_>) -> Result<Response, Failure> {
-    call.acl_enabled()?;
     let request: LoginRequest = call.acl_body("Login").await?;
     let registry = call.api.cluster.registry();
     let method = registry.acl_auth_method(&request.auth_method).ok_or_else(|| {
@@ -52,7 +48,6 @@ async fn log_in(call: &mut Call<'_>) -> Result<Response, Failure> {
 }
 
 async fn log_out(call: &Call<'_>) -> Result<Response, Failure> {
-    call.acl_enabled()?;
     let access = call.access()?;
     call.stay_for(access.token().map(AsRef::as_ref))?;
     let accessor = match access.token() {

@@ -5,7 +5,7 @@ use callboard_proto::acl::rows::{MANAGEMENT, Sources, TokenRow};
 use callboard_proto::text::Text;
 use callboard_registry::Registry;
 
-use crate::reply::Failure;
+use crate::response::reply::Failure;
 
 fn has_policy(sources: &Sources) -> bool {
     sources.policies.iter().any(|id| &**id == MANAGEMENT)

@@ -2,12 +2,15 @@
 
 use std::collections::BTreeMap;
 
+use callboard_cluster::acl::Access;
 use callboard_cluster::acl::seed;
 use callboard_proto::Index;
+use callboard_proto::acl::Resource;
 use callboard_proto::acl::rows::PolicyRow;
 use callboard_proto::acl::templates::Template;
 use callboard_proto::acl::{Level, RuleSet};
 use callboard_proto::api::acl::{Policy, PolicyRequest, TemplateShown, TemplateVariables};
+use callboard_proto::api::query::ReadOptions;
 use callboard_proto::filter::shapes::Policies;
 use callboard_proto::text::Text;
 use callboard_registry::{AclCommand, AclTopic, Command, Registry, Write};
@@ -16,69 +19,59 @@ use http::StatusCode;
 use super::input::{datacenters, description, name, template_name, uuid};
 use super::read::{Missing, row, rows};
 use super::show::{shown_policy, synthetic_policy, texts};
-use crate::input::clip;
-use crate::reply::{Failure, Response, json};
-use crate::request::{BODY_MAX, Call};
-use crate::route::{Route, delete, get, post, put, ready};
-use crate::route_schema::*;
+use crate::guard::input::clip;
+use crate::query::Query;
+use crate::request::call::{BODY_MAX, Call};
+use crate::response::reply::{Failure, Response, json};
+use crate::route::schema::*;
+use crate::route::{Mark, Right, Route, delete, get, post, put, query, ready};
 
 /// The longest name of a policy.
 const NAME_MAX: usize = 128;
 
 pub(crate) const ROUTES: &[Route] = &[
-    Route {
-        path: "/v1/acl/policies",
-        operations: &[get("List policies without their rules", |call| Box::pin(list(call)))
-            .with(&[READ, FILTER])
-            .returns(schema_of::<Vec<Policy>>())],
-    },
-    Route {
-        path: "/v1/acl/policy",
-        operations: &[put("Create a policy", |call| Box::pin(create(call)))
-            .at_primary()
-            .with(&[IMPORT])
-            .accepts(schema_of::<PolicyRequest>())
-            .returns(schema_of::<Policy>())],
-    },
-    Route {
-        path: "/v1/acl/policy/name/",
-        operations: &[get("Read a policy by name", |call| Box::pin(by_name(call)))
-            .with(&[READ])
-            .returns(schema_of::<Policy>())],
-    },
-    Route {
-        path: "/v1/acl/policy/",
-        operations: &[
-            get("Read a policy by id", |call| Box::pin(by_id(call)))
-                .of("id")
-                .with(&[READ])
-                .returns(schema_of::<Policy>()),
-            put("Update a policy", |call| Box::pin(change(call)))
-                .at_primary()
-                .of("id")
-                .accepts(schema_of::<PolicyRequest>())
-                .returns(schema_of::<Policy>()),
-            delete("Delete a policy and all links to it", |call| Box::pin(remove(call)))
-                .at_primary()
-                .of("id")
-                .returns(schema_of::<bool>()),
-        ],
-    },
-    Route {
-        path: "/v1/acl/templated-policies",
-        operations: &[get("List policy templates by name", |call| ready(templates(call)))
-            .returns(schema_of::<BTreeMap<String, TemplateShown>>())],
-    },
-    Route {
-        path: "/v1/acl/templated-policy/name/",
-        operations: &[get("Read a policy template", |call| ready(template(call))).returns(schema_of::<TemplateShown>())],
-    },
-    Route {
-        path: "/v1/acl/templated-policy/preview/",
-        operations: &[post("Show the policy that a template generates", |call| Box::pin(preview(call)))
-            .accepts(maybe::<TemplateVariables>())
-            .returns(schema_of::<Policy>())],
-    },
+    query("/v1/acl/policies", "List policies without their rules", list)
+        .with(&[READ, FILTER])
+        .returns(schema_of::<Vec<Policy>>())
+        .marked(Mark::AccessControl),
+    put("/v1/acl/policy", "Create a policy", |call| Box::pin(create(call)))
+        .at_primary()
+        .with(&[IMPORT])
+        .accepts(schema_of::<PolicyRequest>())
+        .returns(schema_of::<Policy>())
+        .manages_access(),
+    query("/v1/acl/policy/name/{name}", "Read a policy by name", by_name)
+        .with(&[READ])
+        .returns(schema_of::<Policy>())
+        .marked(Mark::AccessControl),
+    query("/v1/acl/policy/{id}", "Read a policy by id", by_id)
+        .with(&[READ])
+        .returns(schema_of::<Policy>())
+        .marked(Mark::AccessControl),
+    put("/v1/acl/policy/{id}", "Update a policy", |call| Box::pin(change(call)))
+        .at_primary()
+        .accepts(schema_of::<PolicyRequest>())
+        .returns(schema_of::<Policy>())
+        .manages_access(),
+    delete("/v1/acl/policy/{id}", "Delete a policy and all links to it", |call| Box::pin(remove(call)))
+        .at_primary()
+        .returns(schema_of::<bool>())
+        .manages_access(),
+    get("/v1/acl/templated-policies", "List policy templates by name", |call| ready(templates(call)))
+        .returns(schema_of::<BTreeMap<String, TemplateShown>>())
+        .marked(Mark::AccessControl)
+        .needs(Right::Global(Resource::Acl, Level::Read)),
+    get("/v1/acl/templated-policy/name/{name}", "Read a policy template", |call| ready(template(call)))
+        .returns(schema_of::<TemplateShown>())
+        .marked(Mark::AccessControl)
+        .needs(Right::Global(Resource::Acl, Level::Read)),
+    post("/v1/acl/templated-policy/preview/{name}", "Show the policy that a template generates", |call| {
+        Box::pin(preview(call))
+    })
+    .accepts(maybe::<TemplateVariables>())
+    .returns(schema_of::<Policy>())
+    .marked(Mark::AccessControl)
+    .needs(Right::Global(Resource::Acl, Level::Read)),
 ];
 
 /// A policy in a list.
@@ -91,38 +84,33 @@ fn listed(row: &PolicyRow) -> Policy {
 // Clients look for the last three words.
 const MISSING: Missing = (StatusCode::NOT_FOUND, "Requested policy does not exist: ACL not found");
 
-async fn list(call: &Call<'_>) -> Result<Response, Failure> {
-    let shown = |registry: &Registry| {
+fn list(_: &Call<'_>, options: ReadOptions) -> Result<Query, Failure> {
+    let shown = move |registry: &Registry, _: &Access| {
         let mut policies: Vec<Policy> = registry.acl_policies().map(|row| listed(row)).collect();
         policies.sort_by(|one, other| one.name.cmp(&other.name));
         policies
     };
-    rows::<Policies, _>(call, AclTopic::Policies, shown).await
+    rows::<Policies, _>(&options, AclTopic::Policies, shown)
 }
 
-async fn by_id(call: &Call<'_>) -> Result<Response, Failure> {
-    call.acl_enabled()?;
+fn by_id(call: &Call<'_>, _: ReadOptions) -> Result<Query, Failure> {
     let id: Text = call.argument("Missing policy ID")?.into();
     uuid("policy ID", &id)?;
-    row(call, AclTopic::Policies, |registry| registry.acl_policy(&id).map(|row| shown_policy(row)), MISSING).await
+    Ok(row(AclTopic::Policies, move |registry| registry.acl_policy(&id).map(|row| shown_policy(row)), MISSING))
 }
 
-async fn by_name(call: &Call<'_>) -> Result<Response, Failure> {
-    call.acl_enabled()?;
+fn by_name(call: &Call<'_>, _: ReadOptions) -> Result<Query, Failure> {
     let name: Text = call.argument("Missing policy Name")?.into();
-    row(call, AclTopic::Policies, |registry| registry.acl_policy_named(&name).map(|row| shown_policy(row)), MISSING)
-        .await
+    Ok(row(AclTopic::Policies, move |registry| registry.acl_policy_named(&name).map(|row| shown_policy(row)), MISSING))
 }
 
 async fn create(call: &mut Call<'_>) -> Result<Response, Failure> {
-    call.acl_permit(Level::Write)?;
     let request: PolicyRequest = call.acl_body("Policy").await?;
     let id = call.new_id(&request.id, "Cannot specify the ID when creating a new policy")?;
     put_policy(call, id.into(), &request, Write::Create).await
 }
 
 async fn change(call: &mut Call<'_>) -> Result<Response, Failure> {
-    call.acl_permit(Level::Write)?;
     let id: Text = call.argument("Missing policy ID")?.into();
     let request: PolicyRequest = call.acl_body("Policy").await?;
     if !request.id.is_empty() && *request.id != *id {
@@ -132,8 +120,13 @@ async fn change(call: &mut Call<'_>) -> Result<Response, Failure> {
     put_policy(call, id, &request, Write::Update).await
 }
 
-async fn put_policy(call: &Call<'_>, id: Text, request: &PolicyRequest, write: Write) -> Result<Response, Failure> {
-    RuleSet::read(&request.rules).map_err(|error| Failure::Refused(error.to_string()))?;
+async fn put_policy(call: &mut Call<'_>, id: Text, request: &PolicyRequest, write: Write) -> Result<Response, Failure> {
+    let read = call.api.heavy(|| RuleSet::read_known(&request.rules)).await;
+    let (_, ignored) = read.map_err(|error| Failure::Refused(error.to_string()))?;
+    if !ignored.is_empty() && !call.is_upgraded().await {
+        return Err(Failure::NeedsUpgrade);
+    }
+    call.unknown.extend(ignored.iter().map(|name| format!("Rules.{}", crate::guard::input::clip(name))));
     let registry = call.api.cluster.registry();
     let policy = PolicyRow {
         // A built-in policy keeps its name, which is invalid for new policies.
@@ -157,7 +150,6 @@ async fn put_policy(call: &Call<'_>, id: Text, request: &PolicyRequest, write: W
 }
 
 async fn remove(call: &Call<'_>) -> Result<Response, Failure> {
-    call.acl_permit(Level::Write)?;
     let id: Text = call.argument("Missing policy ID")?.into();
     uuid("policy ID", &id)?;
     call.api.cluster.propose(Command::Acl(AclCommand::PolicyDelete { id })).await?;
@@ -174,7 +166,6 @@ fn shown_template(template: Template) -> TemplateShown {
 }
 
 fn templates(call: &Call<'_>) -> Result<Response, Failure> {
-    call.acl_permit(Level::Read)?;
     let templates = Template::ALL.map(|template| (template.as_str(), shown_template(template)));
     Ok(json(&BTreeMap::from(templates), call.pretty()))
 }
@@ -186,12 +177,10 @@ fn named(call: &Call<'_>) -> Result<Template, Failure> {
 }
 
 fn template(call: &Call<'_>) -> Result<Response, Failure> {
-    call.acl_permit(Level::Read)?;
     Ok(json(&shown_template(named(call)?), call.pretty()))
 }
 
 async fn preview(call: &mut Call<'_>) -> Result<Response, Failure> {
-    call.acl_permit(Level::Read)?;
     let template = named(call)?;
     let body = call.body(BODY_MAX).await?;
     let variables: TemplateVariables = match body.is_empty() {

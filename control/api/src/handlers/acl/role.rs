@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use callboard_cluster::acl::Access;
 use callboard_cluster::acl::digest;
 use callboard_proto::Index;
-use callboard_proto::acl::Level;
 use callboard_proto::acl::rows::{RoleRow, Sources};
 use callboard_proto::api::acl::{Given, Role, RoleRequest};
+use callboard_proto::api::query::ReadOptions;
 use callboard_proto::filter::shapes::Roles;
 use callboard_proto::text::Text;
 use callboard_registry::{AclCommand, AclTopic, Command, Registry, Write};
@@ -16,59 +17,52 @@ use super::input::{description, name, sources, uuid};
 use super::management::check_role;
 use super::read::{Missing, row, rows};
 use super::show::shown_role;
-use crate::reply::{Failure, Response, json};
-use crate::request::Call;
-use crate::route::{Route, delete, get, put};
-use crate::route_schema::*;
+use crate::query::Query;
+use crate::request::call::Call;
+use crate::response::reply::{Failure, Response, json};
+use crate::route::schema::*;
+use crate::route::{Mark, Route, delete, put, query};
 
 /// The longest name of a role.
 const NAME_MAX: usize = 256;
 const WHICH: &[Parameter] = &[parameter("policy", "Return only roles with this policy id", Value::Text)];
 
 pub(crate) const ROUTES: &[Route] = &[
-    Route {
-        path: "/v1/acl/roles",
-        operations: &[get("List roles", |call| Box::pin(list(call)))
-            .with(&[READ, FILTER, WHICH])
-            .returns(schema_of::<Vec<Role>>())],
-    },
-    Route {
-        path: "/v1/acl/role",
-        operations: &[put("Create a role", |call| Box::pin(create(call)))
-            .at_primary()
-            .with(&[IMPORT])
-            .accepts(schema_of::<RoleRequest>())
-            .returns(schema_of::<Role>())],
-    },
-    Route {
-        path: "/v1/acl/role/name/",
-        operations: &[get("Read a role by name", |call| Box::pin(by_name(call)))
-            .with(&[READ])
-            .returns(schema_of::<Role>())],
-    },
-    Route {
-        path: "/v1/acl/role/",
-        operations: &[
-            get("Read a role by id", |call| Box::pin(by_id(call))).of("id").with(&[READ]).returns(schema_of::<Role>()),
-            put("Update a role", |call| Box::pin(change(call)))
-                .at_primary()
-                .of("id")
-                .accepts(schema_of::<RoleRequest>())
-                .returns(schema_of::<Role>()),
-            delete("Delete a role and all links to it", |call| Box::pin(remove(call)))
-                .at_primary()
-                .of("id")
-                .returns(schema_of::<bool>()),
-        ],
-    },
+    query("/v1/acl/roles", "List roles", list)
+        .with(&[READ, FILTER, WHICH])
+        .returns(schema_of::<Vec<Role>>())
+        .marked(Mark::AccessControl),
+    put("/v1/acl/role", "Create a role", |call| Box::pin(create(call)))
+        .at_primary()
+        .with(&[IMPORT])
+        .accepts(schema_of::<RoleRequest>())
+        .returns(schema_of::<Role>())
+        .manages_access(),
+    query("/v1/acl/role/name/{name}", "Read a role by name", by_name)
+        .with(&[READ])
+        .returns(schema_of::<Role>())
+        .marked(Mark::AccessControl),
+    query("/v1/acl/role/{id}", "Read a role by id", by_id)
+        .with(&[READ])
+        .returns(schema_of::<Role>())
+        .marked(Mark::AccessControl),
+    put("/v1/acl/role/{id}", "Update a role", |call| Box::pin(change(call)))
+        .at_primary()
+        .accepts(schema_of::<RoleRequest>())
+        .returns(schema_of::<Role>())
+        .manages_access(),
+    delete("/v1/acl/role/{id}", "Delete a role and all links to it", |call| Box::pin(remove(call)))
+        .at_primary()
+        .returns(schema_of::<bool>())
+        .manages_access(),
 ];
 
 /// The response for a missing role.
 const MISSING: Missing = (StatusCode::NOT_FOUND, "Role not found");
 
-async fn list(call: &Call<'_>) -> Result<Response, Failure> {
+fn list(call: &Call<'_>, options: ReadOptions) -> Result<Query, Failure> {
     let policy = call.params.filled("policy").map(str::to_owned);
-    let shown = |registry: &Registry| {
+    let shown = move |registry: &Registry, _: &Access| {
         let wanted = |row: &&Arc<RoleRow>| {
             policy.as_ref().is_none_or(|id| row.sources.policies.iter().any(|linked| **linked == **id))
         };
@@ -76,32 +70,28 @@ async fn list(call: &Call<'_>) -> Result<Response, Failure> {
         roles.sort_by(|one, other| one.name.cmp(&other.name));
         roles
     };
-    rows::<Roles, _>(call, AclTopic::Roles, shown).await
+    rows::<Roles, _>(&options, AclTopic::Roles, shown)
 }
 
-async fn by_id(call: &Call<'_>) -> Result<Response, Failure> {
-    call.acl_enabled()?;
+fn by_id(call: &Call<'_>, _: ReadOptions) -> Result<Query, Failure> {
     let id: Text = call.argument("Missing role ID")?.into();
-    let shown = |registry: &Registry| registry.acl_role(&id).map(|row| shown_role(registry, row));
-    row(call, AclTopic::Roles, shown, MISSING).await
+    let shown = move |registry: &Registry| registry.acl_role(&id).map(|row| shown_role(registry, row));
+    Ok(row(AclTopic::Roles, shown, MISSING))
 }
 
-async fn by_name(call: &Call<'_>) -> Result<Response, Failure> {
-    call.acl_enabled()?;
+fn by_name(call: &Call<'_>, _: ReadOptions) -> Result<Query, Failure> {
     let name: Text = call.argument("Missing role Name")?.into();
-    let shown = |registry: &Registry| registry.acl_role_named(&name).map(|row| shown_role(registry, row));
-    row(call, AclTopic::Roles, shown, MISSING).await
+    let shown = move |registry: &Registry| registry.acl_role_named(&name).map(|row| shown_role(registry, row));
+    Ok(row(AclTopic::Roles, shown, MISSING))
 }
 
 async fn create(call: &mut Call<'_>) -> Result<Response, Failure> {
-    call.acl_permit(Level::Write)?;
     let request: RoleRequest = call.acl_body("Role").await?;
     let id = call.new_id(&request.id, "Cannot specify the ID when creating a new role")?;
     put_role(call, id.into(), request, Write::Create).await
 }
 
 async fn change(call: &mut Call<'_>) -> Result<Response, Failure> {
-    call.acl_permit(Level::Write)?;
     let id: Text = call.argument("Missing role ID")?.into();
     let request: RoleRequest = call.acl_body("Role").await?;
     if !request.id.is_empty() && *request.id != *id {
@@ -120,10 +110,12 @@ async fn put_role(call: &Call<'_>, id: Text, request: RoleRequest, write: Write)
         templated: request.templated_policies,
     };
     let name = name("Role", &request.name, NAME_MAX)?;
-    let (description, sources) = (description(&request.description)?, sources(&registry, &given)?);
+    let description = description(&request.description)?;
+    let sources = sources(&registry, &given)?;
     check_role(&registry, &id, &sources)?;
     let hash = digest(&(&name, &description, &sources));
-    let (created, modified) = (Index::ZERO, Index::ZERO);
+    let created = Index::ZERO;
+    let modified = Index::ZERO;
     let role = Box::new(RoleRow { id: id.clone(), name, description, sources, hash, created, modified });
     call.api.cluster.propose(Command::Acl(AclCommand::RolePut { role, write })).await?;
     let registry = call.api.cluster.registry();
@@ -132,7 +124,6 @@ async fn put_role(call: &Call<'_>, id: Text, request: RoleRequest, write: Write)
 }
 
 async fn remove(call: &Call<'_>) -> Result<Response, Failure> {
-    call.acl_permit(Level::Write)?;
     let id: Text = call.argument("Missing role ID")?.into();
     uuid("role ID", &id)?;
     check_role(&call.api.cluster.registry(), &id, &Sources::default())?;

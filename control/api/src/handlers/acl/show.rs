@@ -10,7 +10,7 @@ use callboard_proto::api::acl::{
 use callboard_proto::text::Text;
 use callboard_registry::Registry;
 
-use crate::request::Call;
+use crate::api::Api;
 
 /// The permissions of a token or role.
 pub(crate) fn given(registry: &Registry, sources: &Sources) -> Given {
@@ -138,7 +138,7 @@ fn synthetic_policies(sources: &Sources) -> Vec<Policy> {
 }
 
 /// A token with its policies and roles in full.
-pub(crate) fn expanded(call: &Call<'_>, registry: &Registry, row: &TokenRow, secret: &str) -> Token {
+pub(crate) fn expanded(api: &Api, registry: &Registry, row: &TokenRow, secret: &str) -> Token {
     let roles: Vec<_> = row.roles.iter().filter_map(|id| registry.acl_role(id)).collect();
     let of_roles = roles.iter().flat_map(|role| role.sources.policies.iter());
     let mut policies: Vec<&Text> = row.sources.policies.iter().chain(of_roles).collect();
@@ -152,9 +152,9 @@ pub(crate) fn expanded(call: &Call<'_>, registry: &Registry, row: &TokenRow, sec
     let expanded = Expanded {
         expanded_policies: policies.chain(synthetic).collect(),
         expanded_roles: roles.into_iter().map(|role| shown_role(registry, role)).collect(),
-        agent_default_policy: call.api.acl.fallback().as_str().to_owned(),
+        agent_default_policy: api.acl.fallback().as_str().to_owned(),
         agent_down_policy: "extend-cache".to_owned(),
-        resolved_by_agent: call.api.identity.node_name.to_string(),
+        resolved_by_agent: api.identity.node_name.to_string(),
     };
     Token { expanded: Some(expanded), ..shown(registry, row, secret) }
 }

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use callboard_cluster::acl::{Secret, now, seed};
-use callboard_proto::acl::Level;
 use callboard_proto::acl::rows::{ANONYMOUS, SecretHash, TokenRow};
 use callboard_proto::api::acl::{Given, HIDDEN, Link, TokenRequest, parse_timestamp};
 use callboard_proto::text::Text;
@@ -13,9 +12,9 @@ use serde::Deserialize;
 use super::input::{description, ids, sources, uuid};
 use super::management::{check_token_deletion, check_token_update};
 use super::show::shown;
-use crate::input::clip;
-use crate::reply::{Failure, Response, json};
-use crate::request::{BODY_MAX, Call};
+use crate::guard::input::clip;
+use crate::request::call::{BODY_MAX, Call};
+use crate::response::reply::{Failure, Response, json};
 
 /// The default limits for the lifetime of a token.
 const EXPIRATION: (Duration, Duration) = (Duration::from_secs(60), Duration::from_secs(24 * 60 * 60));
@@ -82,7 +81,6 @@ fn split(request: &TokenRequest) -> Given {
 }
 
 pub(crate) async fn create(call: &mut Call<'_>) -> Result<Response, Failure> {
-    call.acl_permit(Level::Write)?;
     let request: TokenRequest = call.acl_body("Token").await?;
     let registry = call.api.cluster.registry();
     if !request.accessor_id.is_empty() {
@@ -125,7 +123,6 @@ async fn put_new(call: &Call<'_>, token: TokenRow, secret: &Secret) -> Result<Re
 }
 
 pub(crate) async fn change(call: &mut Call<'_>) -> Result<Response, Failure> {
-    call.acl_permit(Level::Write)?;
     if let Some(accessor) = call.rest.strip_suffix("/clone") {
         return copy(call, accessor).await;
     }
@@ -196,7 +193,6 @@ async fn copy(call: &mut Call<'_>, accessor: &str) -> Result<Response, Failure> 
 }
 
 pub(crate) async fn remove(call: &Call<'_>) -> Result<Response, Failure> {
-    call.acl_permit(Level::Write)?;
     let accessor: Text = call.argument("Missing token AccessorID")?.into();
     if &*accessor != ANONYMOUS {
         uuid("Token AccessorID", &accessor)?;

@@ -6,6 +6,7 @@ use callboard_cluster::acl::of_check;
 use callboard_node::check::{Heartbeat, HeartbeatError};
 use callboard_node::local_state::{Answer, Written, is_final};
 use callboard_proto::acl::Level;
+use callboard_proto::acl::Resource;
 use callboard_proto::api::check::{CheckRequest, CheckUpdate};
 use callboard_proto::api::decode::{Unknown, from_slice};
 use callboard_proto::api::health::HealthCheck;
@@ -17,80 +18,53 @@ use callboard_proto::{Check, CheckId, CheckStatus, Index, InstanceId};
 use callboard_registry::{Command, Missing, Registration};
 
 use super::presence::{self, PRESENCE};
-use crate::reply::{Failure, Response, json};
-use crate::request::{BODY_MAX, Call, Owner};
-use crate::route::{Route, get, put, ready};
-use crate::route_schema::*;
-use crate::row_filter::filter;
-use crate::{Api, reply};
+use crate::Api;
+use crate::read::row_filter::filter;
+use crate::request::call::{BODY_MAX, Call, Owner};
+use crate::response::reply;
+use crate::response::reply::{Failure, Response};
+use crate::route::schema::*;
+use crate::route::{Mark, Right, Route, get, put, ready};
 
 pub(crate) const ROUTES: &[Route] = &[
-    Route {
-        path: "/v1/agent/checks",
-        operations: &[get("List the checks on a node", |call| ready(checks(call)))
-            .with(&[SCOPE, FILTER])
-            .local()
-            .returns(schema_of::<BTreeMap<Text, HealthCheck>>())],
-    },
-    Route {
-        path: "/v1/agent/check/register",
-        operations: &[put("Register a check on a node", |call| Box::pin(register(call)))
-            .with(&[SCOPE])
-            .accepts(schema_of::<CheckRequest>())
-            .local()
-            .returns(Body::Empty)],
-    },
-    Route {
-        path: "/v1/agent/check/deregister/",
-        operations: &[put("Deregister a check from a node", |call| Box::pin(deregister(call)))
-            .of("id")
-            .with(&[SCOPE])
-            .accepts(Body::Empty)
-            .local()
-            .returns(Body::Empty)],
-    },
-    Route {
-        path: "/v1/agent/check/pass/",
-        operations: &[put("Send a heartbeat for a TTL check: passing", |call| {
-            Box::pin(update_ttl(call, CheckStatus::Passing))
-        })
-        .of("id")
-        .with(&[SCOPE, NOTE, PRESENCE])
-        .accepts(Body::Empty)
-        .local()
-        .returns(Body::Empty)],
-    },
-    Route {
-        path: "/v1/agent/check/warn/",
-        operations: &[put("Send a heartbeat for a TTL check: warning", |call| {
-            Box::pin(update_ttl(call, CheckStatus::Warning))
-        })
-        .of("id")
-        .with(&[SCOPE, NOTE, PRESENCE])
-        .accepts(Body::Empty)
-        .local()
-        .returns(Body::Empty)],
-    },
-    Route {
-        path: "/v1/agent/check/fail/",
-        operations: &[put("Send a heartbeat for a TTL check: critical", |call| {
-            Box::pin(update_ttl(call, CheckStatus::Critical))
-        })
-        .of("id")
-        .with(&[SCOPE, NOTE, PRESENCE])
-        .accepts(Body::Empty)
-        .local()
-        .returns(Body::Empty)],
-    },
-    Route {
-        path: "/v1/agent/check/update/",
-        operations: &[put("Send a heartbeat for a TTL check with status and output", |call| Box::pin(update(call)))
-            .of("id")
-            .with(&[SCOPE, PRESENCE])
-            .accepts(schema_of::<CheckUpdate>())
-            .local()
-            .returns(Body::Empty)],
-    },
+    get("/v1/agent/checks", "List the checks on a node", |call| ready(checks(call)))
+        .with(&[SCOPE, FILTER])
+        .returns(schema_of::<BTreeMap<Text, HealthCheck>>())
+        .of_agent(),
+    put("/v1/agent/check/register", "Register a check on a node", |call| Box::pin(register(call)))
+        .with(&[SCOPE])
+        .accepts(schema_of::<CheckRequest>())
+        .of_agent()
+        .needs(Right::Writing(&[Resource::Node, Resource::Service])),
+    put("/v1/agent/check/deregister/{id}", "Deregister a check from a node", |call| Box::pin(deregister(call)))
+        .with(&[SCOPE])
+        .of_agent(),
+    put("/v1/agent/check/pass/{id}", "Send a heartbeat for a TTL check: passing", |call| {
+        Box::pin(update_ttl(call, CheckStatus::Passing))
+    })
+    .with(&[SCOPE, NOTE, PRESENCE])
+    .of_agent()
+    .marked(Mark::Routine),
+    put("/v1/agent/check/warn/{id}", "Send a heartbeat for a TTL check: warning", |call| {
+        Box::pin(update_ttl(call, CheckStatus::Warning))
+    })
+    .with(&[SCOPE, NOTE, PRESENCE])
+    .of_agent()
+    .marked(Mark::Routine),
+    put("/v1/agent/check/fail/{id}", "Send a heartbeat for a TTL check: critical", |call| {
+        Box::pin(update_ttl(call, CheckStatus::Critical))
+    })
+    .with(&[SCOPE, NOTE, PRESENCE])
+    .of_agent()
+    .marked(Mark::Routine),
+    put("/v1/agent/check/update/{id}", "Send a heartbeat for a TTL check with status and output", |call| {
+        Box::pin(update(call))
+    })
+    .with(&[SCOPE, PRESENCE])
+    .accepts(schema_of::<CheckUpdate>())
+    .of_agent()
+    .marked(Mark::Routine)
+    .needs(Right::Writing(&[Resource::Node, Resource::Service])),
 ];
 
 /// A check as the agent shows it: with the latest output, which may not be in the registry yet, and without catalog
@@ -121,11 +95,7 @@ fn checks(call: &Call<'_>) -> Result<Response, Failure> {
         .map(|check| (&check.id, shown(call.api, check)))
         .filter(|(_, check)| filter.matches(check))
         .collect();
-    let mut response = json(&checks, call.pretty());
-    if access.left_out() {
-        reply::mark_filtered(&mut response);
-    }
-    Ok(response)
+    Ok(call.filtered(&checks, &access))
 }
 
 async fn register(call: &mut Call<'_>) -> Result<Response, Failure> {
@@ -138,7 +108,9 @@ async fn register(call: &mut Call<'_>) -> Result<Response, Failure> {
     };
     let new = request.validate(&scope.node.name, instance, None, None)?;
     call.api.checks.allows(&new.check)?;
-    let (node, id, owner) = (scope.node.name.clone(), new.check.id.clone(), scope.owner);
+    let node = scope.node.name.clone();
+    let id = new.check.id.clone();
+    let owner = scope.owner;
     let mut registration = Registration {
         node: scope.node,
         node_update: scope.update,
@@ -161,7 +133,8 @@ fn check_id(text: &str) -> Result<CheckId, Failure> {
 
 async fn deregister(call: &Call<'_>) -> Result<Response, Failure> {
     let scope = call.scope()?;
-    let (node, id) = (scope.node.name, check_id(call.rest)?);
+    let node = scope.node.name;
+    let id = check_id(call.rest)?;
     call.permit_check(&node, &id)?;
     call.write_as(scope.owner, Command::DeregisterCheck { node, id, missing: Missing::Refuse }).await?;
     Ok(reply::empty())
@@ -198,7 +171,8 @@ async fn deliver(
         call.api.checks.heartbeat(beat).await?;
         return Ok(reply::empty());
     }
-    let (checks, sent) = (call.api.checks.clone(), beat.clone());
+    let checks = call.api.checks.clone();
+    let sent = beat.clone();
     let delivered = async move |answer: Answer| {
         let result = checks.heartbeat(sent).await;
         answer.take().then_some(result)

@@ -5,44 +5,45 @@ use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::connect::{AuthorizeAnswer, AuthorizeRequest, CaRoots, LeafShown};
 use callboard_proto::api::decode::{Unknown, from_slice};
 use callboard_proto::api::meta;
-use callboard_proto::index::wait_for;
 use callboard_proto::intention::ServiceId;
 use http::{HeaderName, HeaderValue};
 
 use crate::handlers::connect::ca::{Shape, roots};
-use crate::read_headers::stamp_cache;
-use crate::reply::{Failure, Response, json};
-use crate::request::{BODY_MAX, Call};
-use crate::route::{self, Route};
-use crate::route_schema::*;
-use crate::timestamp::rfc3339;
+use crate::read::headers::stamp_cache;
+use crate::read::wait::Wait;
+use crate::request::call::{BODY_MAX, Call};
+use crate::response::reply::{Failure, Response, json};
+use crate::response::timestamp::rfc3339;
+use crate::route::schema::*;
+use crate::route::{self, Host, Mark, Right, Route};
 
 /// The longest name of a service in a certificate, in bytes.
 const SERVICE_MAX: usize = 255;
 
 pub(crate) const ROUTES: &[Route] = &[
-    Route {
-        path: "/v1/agent/connect/ca/roots",
-        operations: &[route::get("List the root certificates of the service mesh", |call| {
-            Box::pin(roots(call, Shape::Json))
-        })
-        .with(&[READ])
-        .returns(schema_of::<CaRoots>())],
-    },
-    Route {
-        path: "/v1/agent/connect/ca/leaf/",
-        operations: &[route::get("Get a certificate and private key for a service", |call| Box::pin(leaf(call)))
-            .of("service")
-            .with(&[READ])
-            .returns(schema_of::<LeafShown>())],
-    },
-    Route {
-        path: "/v1/agent/connect/authorize",
-        operations: &[route::post("Check whether a client may connect to a service", |call| Box::pin(authorize(call)))
-            .accepts(schema_of::<AuthorizeRequest>())
-            .local()
-            .returns(schema_of::<AuthorizeAnswer>())],
-    },
+    route::get("/v1/agent/connect/ca/roots", "List the root certificates of the service mesh", |call| {
+        Box::pin(roots(call, Shape::Json))
+    })
+    .with(&[READ])
+    .returns(schema_of::<CaRoots>())
+    .marked(Mark::Unlimited)
+    .on(Host::Writer),
+    route::get("/v1/agent/connect/ca/leaf/{service}", "Get a certificate and private key for a service", |call| {
+        Box::pin(leaf(call))
+    })
+    .with(&[READ])
+    .returns(schema_of::<LeafShown>())
+    .marked(Mark::Unlimited)
+    .on(Host::Writer),
+    route::post("/v1/agent/connect/authorize", "Check whether a client may connect to a service", |call| {
+        Box::pin(authorize(call))
+    })
+    .accepts(schema_of::<AuthorizeRequest>())
+    .local()
+    .returns(schema_of::<AuthorizeAnswer>())
+    .marked(Mark::Unlimited)
+    .marked(Mark::FollowsPolicy)
+    .needs(Right::Writing(&[Resource::Service])),
 ];
 
 const INDEX: HeaderName = HeaderName::from_static(meta::INDEX);
@@ -58,7 +59,7 @@ async fn leaf(call: &mut Call<'_>) -> Result<Response, Failure> {
     call.permit(Resource::Service, service, Level::Write)?;
     // Counted as a blocked read, like every read with an index.
     let _waits = options.index.map(|_| call.api.telemetry.waiter());
-    let wait = wait_for(options.wait, fastrand::u64(..));
+    let wait = Wait::begin(call.api, options.wait).left();
     let leaf = call.api.authority.leaf(service, options.index, wait).await?;
     // The permission may have been removed during the wait.
     call.permit(Resource::Service, service, Level::Write)?;
@@ -89,7 +90,7 @@ async fn authorize(call: &mut Call<'_>) -> Result<Response, Failure> {
         Failure::BadRequest(format!("ClientCertURI not a valid Connect identifier; expected {expected}"))
     })?;
     call.permit(Resource::Service, &asked.target, Level::Write)?;
-    let view = call.api.cluster.query_within(options.consistency, options.max_stale).await?;
+    let view = call.view(&options).await?;
     let default = call.api.authority.default_action();
     let (authorized, reason) = view.registry.authorize(&caller.service, &asked.target, default);
     let answer = AuthorizeAnswer { authorized, reason: reason.into() };

@@ -5,26 +5,24 @@ use std::net::SocketAddr;
 use callboard_node::dns::probe::{Reply, ask};
 use callboard_proto::acl::{Level, Resource};
 
-use crate::input::clip;
-use crate::reply::{Failure, Response, json};
-use crate::request::Call;
-use crate::route::{Route, get};
-use crate::route_schema::schema_of;
+use crate::guard::input::clip;
+use crate::request::call::Call;
+use crate::response::reply::{Failure, Response, json};
+use crate::route::schema::schema_of;
+use crate::route::{Mark, Right, Route, get};
 
-pub(crate) const ROUTES: &[Route] = &[Route {
-    path: "/v1/agent/dns/",
-    operations: &[get("Look up a service at the DNS port of this node", |call| Box::pin(look_up(call)))
-        .of("service")
-        .local()
+pub(crate) const ROUTES: &[Route] =
+    &[get("/v1/agent/dns/{service}", "Look up a service at the DNS port of this node", |call| Box::pin(look_up(call)))
         .returns(schema_of::<Reply>())
-        .extension()],
-}];
+        .marked(Mark::Extension)
+        .of_agent()
+        .needs(Right::Agent(Level::Read))];
 
 const LABEL_LENGTH: usize = 63;
 
 async fn look_up(call: &Call<'_>) -> Result<Response, Failure> {
-    let (identity, service) = (&call.api.identity, call.argument("Missing service name")?);
-    call.permit(Resource::Agent, identity.node_name.as_str(), Level::Read)?;
+    let identity = &call.api.identity;
+    let service = call.argument("Missing service name")?;
     // The addresses of the servers are public: see `/v1/status/peers`.
     if service != "consul" {
         call.permit(Resource::Service, service, Level::Read)?;

@@ -12,28 +12,22 @@ use serde::Serialize;
 use super::checks::shown;
 use super::instances::local;
 use super::services::Shown;
-use crate::reply::{self, Failure, Response, json};
-use crate::request::Call;
+use crate::request::call::Call;
+use crate::response::reply::{self, Failure, Response, json};
+use crate::route::schema::*;
 use crate::route::{Route, get, ready};
-use crate::route_schema::*;
 
 pub(crate) const ROUTES: &[Route] = &[
-    Route {
-        path: "/v1/agent/health/service/id/",
-        operations: &[get("Show the health of an instance", |call| ready(health_by_id(call)))
-            .of("id")
-            .with(&[SCOPE, FORMAT])
-            .local()
-            .returns(schema_of::<AgentServiceHealth>())],
-    },
-    Route {
-        path: "/v1/agent/health/service/name/",
-        operations: &[get("Show the health of a service's instances on a node", |call| ready(health_by_name(call)))
-            .of("name")
-            .with(&[SCOPE, FORMAT])
-            .local()
-            .returns(schema_of::<Vec<AgentServiceHealth>>())],
-    },
+    get("/v1/agent/health/service/id/{id}", "Show the health of an instance", |call| ready(health_by_id(call)))
+        .with(&[SCOPE, FORMAT])
+        .returns(schema_of::<AgentServiceHealth>())
+        .of_agent(),
+    get("/v1/agent/health/service/name/{name}", "Show the health of a service's instances on a node", |call| {
+        ready(health_by_name(call))
+    })
+    .with(&[SCOPE, FORMAT])
+    .returns(schema_of::<Vec<AgentServiceHealth>>())
+    .of_agent(),
 ];
 
 /// [`AgentServiceHealth`] with the locality of the instance.

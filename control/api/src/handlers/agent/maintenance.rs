@@ -13,31 +13,22 @@ use callboard_proto::{Check, CheckId, CheckStatus, Index, InstanceId, NodeName, 
 use callboard_registry::{Command, Missing, Registration};
 
 use super::instances::{local, unknown_instance};
-use crate::reply::{self, Failure, Response};
-use crate::request::Call;
+use crate::request::call::Call;
+use crate::response::reply::{self, Failure, Response};
+use crate::route::schema::*;
 use crate::route::{Route, put};
-use crate::route_schema::*;
 
 pub(crate) const ROUTES: &[Route] = &[
-    Route {
-        path: "/v1/agent/service/maintenance/",
-        operations: &[put("Enable or disable maintenance mode of an instance", |call| {
-            Box::pin(service_maintenance(call))
-        })
-        .of("id")
-        .with(&[SCOPE, MAINTENANCE])
-        .accepts(Body::Empty)
-        .local()
-        .returns(Body::Empty)],
-    },
-    Route {
-        path: "/v1/agent/maintenance",
-        operations: &[put("Enable or disable maintenance mode of a node", |call| Box::pin(node_maintenance(call)))
-            .with(&[SCOPE, MAINTENANCE])
-            .accepts(Body::Empty)
-            .local()
-            .returns(Body::Empty)],
-    },
+    put("/v1/agent/service/maintenance/{id}", "Enable or disable maintenance mode of an instance", |call| {
+        Box::pin(service_maintenance(call))
+    })
+    .with(&[SCOPE, MAINTENANCE])
+    .of_agent(),
+    put("/v1/agent/maintenance", "Enable or disable maintenance mode of a node", |call| {
+        Box::pin(node_maintenance(call))
+    })
+    .with(&[SCOPE, MAINTENANCE])
+    .of_agent(),
 ];
 
 /// Parses `?enable=`.
@@ -74,7 +65,8 @@ async fn maintenance(call: &Call<'_>, instance: InstanceId, enable: bool) -> Res
     let node = scope.node.name.clone();
     let command = if enable {
         let checks = vec![NewCheck { check: maintenance_check(call, node, instance)?, status_given: true }];
-        let (node, node_update) = (scope.node, scope.update);
+        let node = scope.node;
+        let node_update = scope.update;
         Command::Register(Box::new(Registration { node, node_update, instance: None, checks, checks_replace: false }))
     } else {
         Command::DeregisterCheck { node, id: check_id(&instance)?, missing: Missing::Ignore }

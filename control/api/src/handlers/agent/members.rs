@@ -9,47 +9,32 @@ use callboard_proto::filter::Document;
 use callboard_proto::filter::shapes::Members;
 use serde_json::{Value, json};
 
-use crate::input::clip;
-use crate::reply::{Failure, Response};
-use crate::request::Call;
-use crate::route::{Route, get, put, ready};
-use crate::route_schema::*;
-use crate::row_filter::filter;
-use crate::{Api, reply};
+use crate::Api;
+use crate::guard::input::clip;
+use crate::read::row_filter::filter;
+use crate::request::call::Call;
+use crate::response::reply;
+use crate::response::reply::{Failure, Response};
+use crate::route::schema::*;
+use crate::route::{Host, Right, Route, get, put, ready};
 
 pub(crate) const ROUTES: &[Route] = &[
-    Route {
-        path: "/v1/agent/members",
-        operations: &[get("List the members of the cluster", |call| ready(members(call)))
-            .with(&[MEMBERS, FILTER])
-            .local()
-            .returns(schema_of::<Vec<BTreeMap<String, Value>>>())],
-    },
-    Route {
-        path: "/v1/agent/join/",
-        operations: &[put("Join the cluster of another node", |call| Box::pin(join(call)))
-            .of("address")
-            .with(&[WAN])
-            .accepts(Body::Empty)
-            .local()
-            .returns(Body::Empty)],
-    },
-    Route {
-        path: "/v1/agent/leave",
-        operations: &[put("Leave the cluster and stop this node", |call| Box::pin(leave(call)))
-            .accepts(Body::Empty)
-            .local()
-            .returns(Body::Empty)],
-    },
-    Route {
-        path: "/v1/agent/force-leave/",
-        operations: &[put("Remove a failed member from the cluster", |call| Box::pin(force_leave(call)))
-            .of("node")
-            .with(&[WAN])
-            .accepts(Body::Empty)
-            .local()
-            .returns(Body::Empty)],
-    },
+    get("/v1/agent/members", "List the members of the cluster", |call| ready(members(call)))
+        .with(&[MEMBERS, FILTER])
+        .returns(schema_of::<Vec<BTreeMap<String, Value>>>())
+        .of_agent()
+        .on(Host::Member),
+    put("/v1/agent/join/{address}", "Join the cluster of another node", |call| Box::pin(join(call)))
+        .with(&[WAN])
+        .of_agent()
+        .needs(Right::Agent(Level::Write)),
+    put("/v1/agent/leave", "Leave the cluster and stop this node", |call| Box::pin(leave(call)))
+        .of_agent()
+        .needs(Right::Agent(Level::Write)),
+    put("/v1/agent/force-leave/{node}", "Remove a failed member from the cluster", |call| Box::pin(force_leave(call)))
+        .with(&[WAN])
+        .of_agent()
+        .needs(Right::Global(Resource::Operator, Level::Write)),
 ];
 
 /// Whether a flag parameter is set and not false.
@@ -121,9 +106,10 @@ pub(crate) fn own(api: &Api) -> Value {
     shown(api, info, status)
 }
 
-/// The servers of all datacenters, with their node names. A read replica knows those of its own datacenter.
+/// The servers of all datacenters, with their node names.
 fn wan_members(api: &Api) -> Vec<(String, Value)> {
-    let (links, members) = (&api.links, api.cluster.members());
+    let links = &api.links;
+    let members = api.cluster.members();
     let others = links.all().into_iter().map(|link| (link.datacenter, link.servers, link.error.is_none()));
     let mut rows = Vec::new();
     for (datacenter, servers, is_reached) in
@@ -181,7 +167,6 @@ fn members(call: &Call<'_>) -> Result<Response, Failure> {
 }
 
 async fn join(call: &Call<'_>) -> Result<Response, Failure> {
-    call.permit(Resource::Agent, call.api.identity.node_name.as_str(), Level::Write)?;
     let address = call.argument("Missing address")?;
     if flag(call, "wan") {
         call.api.links.join(address).await.map_err(Failure::Refused)?;
@@ -201,14 +186,12 @@ async fn join(call: &Call<'_>) -> Result<Response, Failure> {
 
 /// Responds when the other members know of the leave, as Consul does.
 async fn leave(call: &Call<'_>) -> Result<Response, Failure> {
-    call.permit(Resource::Agent, call.api.identity.node_name.as_str(), Level::Write)?;
     call.api.leave.cancel();
     call.api.stop.cancelled().await;
     Ok(reply::empty())
 }
 
 async fn force_leave(call: &Call<'_>) -> Result<Response, Failure> {
-    call.permit(Resource::Operator, "", Level::Write)?;
     let mut name = call.argument("Missing node name")?;
     if flag(call, "wan") {
         // Names in the wide-area pool end with the datacenter.

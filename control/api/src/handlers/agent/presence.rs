@@ -12,22 +12,20 @@ use http::header::{CONTENT_TYPE, HeaderName, HeaderValue};
 use tracing::debug;
 
 use crate::api::Api;
-use crate::change_stream::{MEDIA_TYPE, SILENCE_MAX};
-use crate::reply::{Failure, Response};
-use crate::request::Call;
-use crate::response_body::{LineStream, ResponseBody};
-use crate::route::{Route, get, ready};
-use crate::route_schema::{Body, Parameter, Value, parameter};
+use crate::read::change_stream::{MEDIA_TYPE, SILENCE_MAX};
+use crate::request::call::Call;
+use crate::response::body::{LineStream, ResponseBody};
+use crate::response::reply::{Failure, Response};
+use crate::route::schema::{Body, Parameter, Value, parameter};
+use crate::route::{Mark, Route, get, ready};
 
-pub(crate) const ROUTES: &[Route] = &[Route {
-    path: "/v1/agent/presence",
-    operations: &[get("Hold a presence, whose end makes TTL checks critical and ends sessions", |call| {
+pub(crate) const ROUTES: &[Route] =
+    &[get("/v1/agent/presence", "Hold a presence, whose end makes TTL checks critical and ends sessions", |call| {
         ready(open(call))
     })
-    .local()
     .returns(Body::Media(MEDIA_TYPE))
-    .extension()],
-}];
+    .marked(Mark::Extension)
+    .of_agent()];
 
 /// The parameter of a heartbeat that names a presence.
 pub(super) const PRESENCE: &[Parameter] = &[parameter(
@@ -77,7 +75,8 @@ impl Drop for Presence {
         if self.api.stop.is_cancelled() {
             return;
         }
-        let (api, id) = (self.api.clone(), self.id);
+        let api = self.api.clone();
+        let id = self.id;
         tokio::spawn(async move {
             let error = match tokio::time::timeout(REPORT_MAX, api.cluster.presence_lost(&api.checks, id)).await {
                 Ok(Ok(())) => return,

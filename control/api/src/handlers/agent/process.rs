@@ -12,11 +12,11 @@ use http::{HeaderValue, StatusCode};
 use serde_json::{Value, json};
 use tracing::Level as LogLevel;
 
-use crate::reply::{self, Failure, Response};
-use crate::request::Call;
-use crate::response_body::ResponseBody;
-use crate::route::{Route, get, put, ready};
-use crate::route_schema::*;
+use crate::request::call::Call;
+use crate::response::body::ResponseBody;
+use crate::response::reply::{self, Failure, Response};
+use crate::route::schema::*;
+use crate::route::{Mark, Right, Route, get, put, ready};
 
 /// The interval of streamed metrics.
 const NUMBERS_INTERVAL: Duration = Duration::from_secs(1);
@@ -26,16 +26,16 @@ const CERTIFICATE_MAX: usize = 64 * 1024;
 const PROMETHEUS: &[Parameter] = &[parameter(
     "format",
     "`prometheus` returns Prometheus text, unless telemetry.prometheus_retention_time is 0",
-    crate::route_schema::Value::Text,
+    crate::route::schema::Value::Text,
 )];
 
 const LOG: &[Parameter] = &[
     parameter(
         "loglevel",
         "The lowest log level to include: trace, debug, info, warn or err",
-        crate::route_schema::Value::Text,
+        crate::route::schema::Value::Text,
     ),
-    parameter("logjson", "Return JSON lines", crate::route_schema::Value::Flag),
+    parameter("logjson", "Return JSON lines", crate::route::schema::Value::Flag),
 ];
 
 const VERSIONS: &[Member] =
@@ -59,67 +59,48 @@ const NUMBERS: &[Member] = &[
 ];
 
 pub(crate) const ROUTES: &[Route] = &[
-    Route {
-        path: "/v1/agent/version",
-        operations: &[get("Show the supported Consul API version", |call| ready(version(call)))
-            .local()
-            .returns(Body::Object(VERSIONS))],
-    },
-    Route {
-        path: "/v1/agent/host",
-        operations: &[get("Show memory, CPUs, disk and system of the host", |call| Box::pin(host(call)))
-            .local()
-            .returns(Body::Object(HOST))],
-    },
-    Route {
-        path: "/v1/agent/metrics",
-        operations: &[get("Show this node's metrics in Consul's format", |call| ready(metrics(call)))
-            .with(&[PROMETHEUS])
-            .local()
-            .returns(Body::Several(&[Body::Object(NUMBERS), Body::Text]))],
-    },
-    Route {
-        path: "/v1/agent/metrics/stream",
-        operations: &[get("Stream this node's metrics, one JSON line per second", |call| ready(metrics_stream(call)))
-            .local()
-            .returns(Body::Text)],
-    },
-    Route {
-        path: "/v1/agent/monitor",
-        operations: &[get("Stream the log of this node", |call| ready(monitor(call)))
-            .with(&[LOG])
-            .local()
-            .returns(Body::Text)],
-    },
-    Route {
-        path: "/v1/agent/certificate",
-        operations: &[put("Renew this node's certificate with one for the same key", |call| Box::pin(renew(call)))
-            .accepts(Body::Bytes)
-            .local()
-            .extension()
-            .returns(Body::Empty)],
-    },
-    Route {
-        path: "/v1/agent/reload",
-        operations: &[put("Reload the configuration files", |call| Box::pin(reload(call)))
-            .accepts(Body::Empty)
-            .local()
-            .returns(Body::Empty)],
-    },
+    get("/v1/agent/version", "Show the supported Consul API version", |call| ready(version(call)))
+        .returns(Body::Object(VERSIONS))
+        .of_agent()
+        .needs(Right::Agent(Level::Read)),
+    get("/v1/agent/host", "Show memory, CPUs, disk and system of the host", |call| Box::pin(host(call)))
+        .returns(Body::Object(HOST))
+        .of_agent()
+        .needs(Right::Global(Resource::Operator, Level::Read)),
+    get("/v1/agent/metrics", "Show this node's metrics in Consul's format", |call| ready(metrics(call)))
+        .with(&[PROMETHEUS])
+        .returns(Body::Several(&[Body::Object(NUMBERS), Body::Text]))
+        .of_agent()
+        .needs(Right::Agent(Level::Read)),
+    get("/v1/agent/metrics/stream", "Stream this node's metrics, one JSON line per second", |call| {
+        ready(metrics_stream(call))
+    })
+    .returns(Body::Text)
+    .of_agent()
+    .needs(Right::Agent(Level::Read)),
+    get("/v1/agent/monitor", "Stream the log of this node", |call| ready(monitor(call)))
+        .with(&[LOG])
+        .returns(Body::Text)
+        .of_agent()
+        .needs(Right::Agent(Level::Read)),
+    put("/v1/agent/certificate", "Renew this node's certificate with one for the same key", |call| {
+        Box::pin(renew(call))
+    })
+    .accepts(Body::Bytes)
+    .marked(Mark::Extension)
+    .of_agent()
+    .needs(Right::Agent(Level::Write)),
+    put("/v1/agent/reload", "Reload the configuration files", |call| Box::pin(reload(call)))
+        .of_agent()
+        .needs(Right::Agent(Level::Write)),
 ];
 
-fn own(call: &Call<'_>, level: Level) -> Result<(), Failure> {
-    call.permit(Resource::Agent, call.api.identity.node_name.as_str(), level)
-}
-
 fn version(call: &Call<'_>) -> Result<Response, Failure> {
-    own(call, Level::Read)?;
     let body = json!({"SHA": "", "BuildDate": "", "HumanVersion": VERSION, "FIPS": ""});
     Ok(reply::json(&body, call.pretty()))
 }
 
 async fn host(call: &Call<'_>) -> Result<Response, Failure> {
-    call.permit(Resource::Operator, "", Level::Read)?;
     // Reads system files, which may block.
     let found = tokio::task::spawn_blocking(host::info::read).await;
     let found = found.map_err(|error| Failure::Refused(format!("reading host data: {error}")))?;
@@ -127,8 +108,8 @@ async fn host(call: &Call<'_>) -> Result<Response, Failure> {
 }
 
 fn metrics(call: &Call<'_>) -> Result<Response, Failure> {
-    own(call, Level::Read)?;
-    let (telemetry, cluster) = (&call.api.telemetry, &call.api.cluster);
+    let telemetry = &call.api.telemetry;
+    let cluster = &call.api.cluster;
     if call.params.get("format") != Some("prometheus") {
         return Ok(reply::json(&telemetry.consul(cluster, SystemTime::now()), call.pretty()));
     }
@@ -145,9 +126,9 @@ fn metrics(call: &Call<'_>) -> Result<Response, Failure> {
 }
 
 fn metrics_stream(call: &Call<'_>) -> Result<Response, Failure> {
-    own(call, Level::Read)?;
     let (send, payload) = ResponseBody::pieces();
-    let (telemetry, cluster) = (call.api.telemetry.clone(), call.api.cluster.clone());
+    let telemetry = call.api.telemetry.clone();
+    let cluster = call.api.cluster.clone();
     let stop = call.api.stop.clone();
     tokio::spawn(async move {
         let mut ticks = tokio::time::interval(NUMBERS_INTERVAL);
@@ -182,7 +163,6 @@ fn log_level(text: &str) -> Option<LogLevel> {
 }
 
 fn monitor(call: &Call<'_>) -> Result<Response, Failure> {
-    own(call, Level::Read)?;
     let text = call.params.get("loglevel").unwrap_or("");
     let level = log_level(text).ok_or_else(|| {
         let text: String = text.chars().take(64).collect();
@@ -229,8 +209,8 @@ fn streamed(payload: ResponseBody, kind: &'static str) -> Response {
 }
 
 async fn renew(call: &mut Call<'_>) -> Result<Response, Failure> {
-    own(call, Level::Write)?;
-    let (all, pem) = (call.api.certificates.clone(), call.body(CERTIFICATE_MAX).await?);
+    let all = call.api.certificates.clone();
+    let pem = call.body(CERTIFICATE_MAX).await?;
     match tokio::task::spawn_blocking(move || callboard_cluster::tls::renew(&all, &pem)).await {
         Ok(Ok(())) => Ok(reply::empty()),
         Ok(Err(reason)) => Err(Failure::BadRequest(format!("The certificate is refused: {reason}"))),
@@ -239,7 +219,6 @@ async fn renew(call: &mut Call<'_>) -> Result<Response, Failure> {
 }
 
 async fn reload(call: &Call<'_>) -> Result<Response, Failure> {
-    own(call, Level::Write)?;
     match (call.api.reload)().await {
         Ok(()) => Ok(reply::empty()),
         Err(reason) => Err(Failure::Refused(reason)),

@@ -5,33 +5,31 @@ use std::net::SocketAddr;
 
 use callboard_cluster::MemberStatus;
 use callboard_cluster::identity::VERSION;
-use callboard_proto::acl::{Level, Resource};
+use callboard_proto::acl::Level;
 use callboard_proto::check::CheckOwner;
 use serde_json::{Value, json};
 
 use super::instances::local;
 use super::members;
-use crate::reply::{self, Failure, Response};
-use crate::request::Call;
-use crate::route::{Route, get, ready};
-use crate::route_schema::*;
+use crate::request::call::Call;
+use crate::response::reply::{self, Failure, Response};
+use crate::route::schema::*;
+use crate::route::{Right, Route, get, ready};
 
 /// The versions of Envoy that this node's resources are tested with.
 const ENVOY_VERSIONS: [&str; 1] = ["1.40.0"];
 
-pub(crate) const ROUTES: &[Route] = &[Route {
-    path: "/v1/agent/self",
-    operations: &[get("Show the settings, statistics and cluster membership of this node", |call| {
+pub(crate) const ROUTES: &[Route] =
+    &[get("/v1/agent/self", "Show the settings, statistics and cluster membership of this node", |call| {
         ready(agent_self(call))
     })
-    .local()
-    .returns(schema_of::<BTreeMap<String, BTreeMap<String, serde_json::Value>>>())],
-}];
+    .returns(schema_of::<BTreeMap<String, BTreeMap<String, serde_json::Value>>>())
+    .of_agent()
+    .needs(Right::Agent(Level::Read))];
 
 fn agent_self(call: &Call<'_>) -> Result<Response, Failure> {
     let api = call.api;
     let identity = &api.identity;
-    call.permit(Resource::Agent, identity.node_name.as_str(), Level::Read)?;
     let acl = api.acl.is_enabled();
     let registry = api.cluster.registry();
     let status = api.cluster.status();

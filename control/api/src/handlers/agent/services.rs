@@ -16,50 +16,34 @@ use callboard_proto::{CheckId, InstanceId};
 use callboard_registry::{Command, Missing, Prune, Registration, Topic};
 use http::{HeaderName, HeaderValue};
 use serde::Serialize;
-use tokio::time::Instant;
 use tracing::debug;
 
 use super::instances::{local, unknown_instance};
 use super::sidecar;
-use crate::reply::{self, Failure, Response, json};
-use crate::request::{BODY_MAX, Call, Owner};
-use crate::route::{Route, get, put, ready};
-use crate::route_schema::*;
-use crate::row_filter::filter;
+use crate::read::row_filter::filter;
+use crate::read::wait::Wait;
+use crate::request::call::{BODY_MAX, Call, Owner};
+use crate::response::reply::{self, Failure, Response, json};
+use crate::route::schema::*;
+use crate::route::{Right, Route, get, put, ready};
 
 pub(crate) const ROUTES: &[Route] = &[
-    Route {
-        path: "/v1/agent/services",
-        operations: &[get("List the instances on a node", |call| ready(services(call)))
-            .with(&[SCOPE, FILTER])
-            .local()
-            .returns(schema_of::<BTreeMap<Text, AgentService>>())],
-    },
-    Route {
-        path: "/v1/agent/service/",
-        operations: &[get("Read an instance; ?hash= waits for a change", |call| Box::pin(service(call)))
-            .of("id")
-            .with(&[SCOPE, HASH])
-            .local()
-            .returns(schema_of::<AgentService>())],
-    },
-    Route {
-        path: "/v1/agent/service/register",
-        operations: &[put("Register an instance on a node", |call| Box::pin(register(call)))
-            .with(&[SCOPE, REPLACE])
-            .accepts(schema_of::<ServiceRequest>())
-            .local()
-            .returns(Body::Empty)],
-    },
-    Route {
-        path: "/v1/agent/service/deregister/",
-        operations: &[put("Deregister an instance from a node", |call| Box::pin(deregister(call)))
-            .of("id")
-            .with(&[SCOPE])
-            .accepts(Body::Empty)
-            .local()
-            .returns(Body::Empty)],
-    },
+    get("/v1/agent/services", "List the instances on a node", |call| ready(services(call)))
+        .with(&[SCOPE, FILTER])
+        .returns(schema_of::<BTreeMap<Text, AgentService>>())
+        .of_agent(),
+    get("/v1/agent/service/{id}", "Read an instance; ?hash= waits for a change", |call| Box::pin(service(call)))
+        .with(&[SCOPE, HASH])
+        .returns(schema_of::<AgentService>())
+        .of_agent(),
+    put("/v1/agent/service/register", "Register an instance on a node", |call| Box::pin(register(call)))
+        .with(&[SCOPE, REPLACE])
+        .accepts(schema_of::<ServiceRequest>())
+        .of_agent()
+        .needs(Right::Writing(&[Resource::Service])),
+    put("/v1/agent/service/deregister/{id}", "Deregister an instance from a node", |call| Box::pin(deregister(call)))
+        .with(&[SCOPE])
+        .of_agent(),
 ];
 
 /// An instance with its locality, which is stored as metadata.
@@ -81,7 +65,8 @@ struct Locality {
 impl Shown {
     pub(super) fn of(service: AgentService) -> Self {
         let place = |key: &str| service.meta.get(key).cloned();
-        let (region, zone) = (place("region"), place("zone"));
+        let region = place("region");
+        let zone = place("zone");
         let locality = (region.is_some() || zone.is_some())
             .then(|| Locality { region: region.unwrap_or_default(), zone: zone.unwrap_or_default() });
         Self { service, locality }
@@ -100,11 +85,7 @@ fn services(call: &Call<'_>) -> Result<Response, Failure> {
         .filter(|(_, service)| filter.matches(service))
         .map(|(id, service)| (id, Shown::of(service)))
         .collect();
-    let mut response = json(&services, call.pretty());
-    if access.left_out() {
-        reply::mark_filtered(&mut response);
-    }
-    Ok(response)
+    Ok(call.filtered(&services, &access))
 }
 
 /// Reads an instance. With `?hash=`, waits until its content has another hash.
@@ -117,7 +98,7 @@ async fn service(call: &Call<'_>) -> Result<Response, Failure> {
     };
     let seen = call.params.filled("hash");
     let mut subscription = call.api.cluster.hub().subscribe(&[Topic::Services]);
-    let deadline = Instant::now() + call.api.limits.load().wait(wait, fastrand::u64(..));
+    let wait = Wait::begin(call.api, wait);
     loop {
         let registry = call.api.local.view();
         let access = call.access_in(&registry)?;
@@ -130,11 +111,8 @@ async fn service(call: &Call<'_>) -> Result<Response, Failure> {
         let instance = registry.registration(&scope.node.name, &instance.id).filter(|_| is_of_sdk).unwrap_or(instance);
         let mut service = AgentService::of(instance, call.api.datacenter());
         let hash = content_hash(&service);
-        if seen == Some(&hash) {
-            let _waits = call.api.telemetry.waiter();
-            if call.api.wait(deadline, subscription.changed()).await {
-                continue;
-            }
+        if seen == Some(&hash) && wait.until(subscription.changed()).await {
+            continue;
         }
         service.content_hash = hash.as_str().into();
         let mut response = json(&Shown::of(service), call.pretty());
@@ -166,7 +144,8 @@ async fn register(call: &mut Call<'_>) -> Result<Response, Failure> {
         .get("replace-existing-checks")
         .is_some_and(|text| text.is_empty() || parse_bool(text) == Some(true));
     let beaten: Vec<CheckId> = checks.iter().map(|new| new.check.id.clone()).collect();
-    let (node, owner) = (scope.node.name.clone(), scope.owner);
+    let node = scope.node.name.clone();
+    let owner = scope.owner;
     let mut registration = Registration {
         node: scope.node,
         node_update: scope.update,
@@ -191,7 +170,8 @@ async fn deregister(call: &Call<'_>) -> Result<Response, Failure> {
     let scope = call.scope()?;
     let id = instance_id(call.rest)?;
     let prune = if scope.owner == Owner::Elsewhere { Prune::EmptyNode } else { Prune::Keep };
-    let (node, owner) = (scope.node.name, scope.owner);
+    let node = scope.node.name;
+    let owner = scope.owner;
     call.permit_instance(&node, &id)?;
     let along = sidecar::of(&call.api.local.view(), &node, &id);
     let command = Command::DeregisterInstance { node: node.clone(), id, prune, missing: Missing::Refuse };

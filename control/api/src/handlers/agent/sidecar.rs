@@ -11,8 +11,8 @@ use callboard_proto::{InstanceId, NodeName};
 use callboard_registry::{Command, NodeUpdate, Registration, Registry};
 use tokio::sync::MutexGuard;
 
-use crate::reply::Failure;
-use crate::request::{Call, Owner};
+use crate::request::call::{Call, Owner};
+use crate::response::reply::Failure;
 
 /// A proxy with its port. No other proxy gets a port while it exists.
 pub(crate) struct Ready<'a> {

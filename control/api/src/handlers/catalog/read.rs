@@ -7,73 +7,57 @@ use callboard_cluster::acl::Access;
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::catalog::{CatalogNode, CatalogNodeServices, CatalogService, NodeService, NodeShown};
 use callboard_proto::api::query::ReadOptions;
-use callboard_proto::filter::Filter;
 use callboard_proto::text::Text;
-use callboard_proto::{Index, Node, NodeName, ServiceName};
-use callboard_registry::{Registry, Topic};
+use callboard_proto::{Node, ServiceName};
+use callboard_registry::Topic;
 
-use crate::blocking_query::{common_key, read};
-use crate::central_config::CentralConfig;
-use crate::question::{Answer, BlockingQuery, SeeRow, StreamedQuery};
-use crate::read_headers::stamp_cache;
-use crate::reply::{Failure, Response, encode, json};
-use crate::request::Call;
-use crate::route::{Route, get, ready};
-use crate::route_schema::*;
-use crate::row_filter::{
-    can_read_instance, can_read_node, filter, has_meta, has_tags, node_name, service_index, service_name, service_rows,
-    service_topics, sort_near, tags,
-};
+use crate::query::{Answer, Query};
+use crate::read::central_config::CentralConfig;
+use crate::read::headers::stamp_cache;
+use crate::read::row_filter::{ServiceSelection, can_read_node, filter, has_meta, node_name, sort_near};
+use crate::request::call::Call;
+use crate::response::reply::{Failure, Response, encode, json};
+use crate::route::schema::*;
+use crate::route::{Host, Mark, Route, get, query, ready};
 
 pub(crate) const ROUTES: &[Route] = &[
-    Route {
-        path: "/v1/catalog/datacenters",
-        operations: &[get("List datacenters", |call| ready(datacenters(call)))
-            .local()
-            .returns(schema_of::<Vec<Text>>())],
-    },
-    Route {
-        path: "/v1/catalog/nodes",
-        operations: &[get("List nodes", |call| Box::pin(nodes(call)))
-            .with(&[READ, FILTER, NODES])
-            .returns(schema_of::<Vec<NodeShown>>())],
-    },
-    Route {
-        path: "/v1/catalog/services",
-        operations: &[get("List service names with their tags", |call| Box::pin(services(call)))
-            .with(&[READ, FILTER, NODES])
-            .returns(schema_of::<BTreeMap<Text, Vec<Text>>>())],
-    },
-    Route {
-        path: "/v1/catalog/service/",
-        operations: &[get("List the instances of a service", |call| Box::pin(service(call)))
-            .copied(|call, datacenter| Ok(Arc::new(service_query(call, false, datacenter)?)))
-            .of("service")
-            .with(&[READ, FILTER, NODES, TAGS, CENTRAL])
-            .returns(schema_of::<Vec<CatalogService>>())],
-    },
-    Route {
-        path: "/v1/catalog/connect/",
-        operations: &[get("List the mesh proxies of a service", |call| Box::pin(connect(call)))
-            .copied(|call, datacenter| Ok(Arc::new(service_query(call, true, datacenter)?)))
-            .of("service")
-            .with(&[READ, FILTER, NODES, TAGS, CENTRAL])
-            .returns(schema_of::<Vec<CatalogService>>())],
-    },
-    Route {
-        path: "/v1/catalog/node/",
-        operations: &[get("Read a node with its instances, by id", |call| Box::pin(node(call)))
-            .of("node")
-            .with(&[READ, FILTER])
-            .returns(schema_of::<Option<CatalogNode>>())],
-    },
-    Route {
-        path: "/v1/catalog/node-services/",
-        operations: &[get("Read a node with a list of its instances", |call| Box::pin(node_services(call)))
-            .of("node")
-            .with(&[READ, FILTER, CENTRAL])
-            .returns(schema_of::<CatalogNodeServices>())],
-    },
+    get("/v1/catalog/datacenters", "List datacenters", |call| ready(datacenters(call)))
+        .local()
+        .returns(schema_of::<Vec<Text>>())
+        .on(Host::Server),
+    query("/v1/catalog/nodes", "List nodes", nodes)
+        .with(&[READ, FILTER, NODES])
+        .returns(schema_of::<Vec<NodeShown>>())
+        .marked(Mark::Addresses),
+    query("/v1/catalog/services", "List service names with their tags", services)
+        .with(&[READ, FILTER, NODES])
+        .returns(schema_of::<BTreeMap<Text, Vec<Text>>>()),
+    query("/v1/catalog/service/{service}", "List the instances of a service", |call, options| {
+        service(call, options, false)
+    })
+    .marked(Mark::Copied)
+    .with(&[READ, FILTER, NODES, TAGS, CENTRAL])
+    .returns(schema_of::<Vec<CatalogService>>())
+    .marked(Mark::Addresses),
+    query("/v1/catalog/connect/{service}", "List the mesh proxies of a service", |call, options| {
+        service(call, options, true)
+    })
+    .marked(Mark::Copied)
+    .with(&[READ, FILTER, NODES, TAGS, CENTRAL])
+    .returns(schema_of::<Vec<CatalogService>>())
+    .marked(Mark::Addresses),
+    query("/v1/catalog/node/{node}", "Read a node with its instances, by id", |call, options| {
+        node(call, &options, false)
+    })
+    .with(&[READ, FILTER])
+    .returns(schema_of::<Option<CatalogNode>>())
+    .marked(Mark::Addresses),
+    query("/v1/catalog/node-services/{node}", "Read a node with a list of its instances", |call, options| {
+        node(call, &options, true)
+    })
+    .with(&[READ, FILTER, CENTRAL])
+    .returns(schema_of::<CatalogNodeServices>())
+    .marked(Mark::Addresses),
 ];
 
 fn datacenters(call: &Call<'_>) -> Result<Response, Failure> {
@@ -86,284 +70,98 @@ fn datacenters(call: &Call<'_>) -> Result<Response, Failure> {
     Ok(response)
 }
 
-#[derive(Clone)]
-struct Nodes {
-    options: ReadOptions,
-    filter: Arc<Filter<NodeShown>>,
-    datacenter: Text,
-    pretty: bool,
-}
-
-impl Nodes {
-    fn selected<'a>(&'a self, registry: &'a Registry, access: &'a Access) -> impl Iterator<Item = &'a Arc<Node>> {
-        registry.nodes().filter(|node| can_read_node(access, node) && has_meta(node, &self.options.node_meta))
-    }
-}
-
-impl BlockingQuery for Nodes {
-    fn topics(&self) -> Vec<Topic> {
-        vec![Topic::Nodes]
-    }
-
-    fn index(&self, registry: &Registry) -> Index {
-        registry.nodes_index()
-    }
-
-    fn key(&self) -> Option<String> {
-        Some(common_key("nodes", "", &self.options, self.pretty))
-    }
-
-    fn for_stream(&self) -> Option<StreamedQuery> {
-        Some(Arc::new(self.clone()))
-    }
-
-    fn rows(&self, registry: &Registry, access: &Access, see: &mut SeeRow<'_>) -> bool {
-        // The order by distance can change without the rows.
-        if self.options.near.is_some() {
+fn nodes(call: &Call<'_>, options: ReadOptions) -> Result<Query, Failure> {
+    let filter = filter(&options)?;
+    let datacenter = call.api.datacenter().clone();
+    let meta = options.node_meta.clone();
+    let show = move |access: &Access, node: &Arc<Node>| {
+        let is_selected = can_read_node(access, node) && has_meta(node, &meta);
+        is_selected.then(|| NodeShown::of(node, &datacenter)).filter(|node| filter.matches(node))
+    };
+    let show_row = show.clone();
+    // The order by distance can change without the rows.
+    let has_rows = options.near.is_none();
+    let query = Query::json(vec![Topic::Nodes], move |registry, access| {
+        let mut nodes: Vec<NodeShown> = registry.nodes().filter_map(|node| show(access, node)).collect();
+        sort_near(registry, &options, &mut nodes, |node| &node.node);
+        nodes
+    });
+    Ok(query.shared().with_rows(move |registry, access, since, see| {
+        if !has_rows || since.is_some() {
             return false;
         }
-        for node in self.selected(registry, access) {
-            let shown = || Some(NodeShown::of(node, &self.datacenter)).filter(|node| self.filter.matches(node));
-            see(&[node.name.as_str()], node.modified.0, &|| shown().map(|node| encode(&node, false)));
+        for node in registry.nodes() {
+            see(&[node.name.as_str()], node.modified.0, &|| Some(encode(&show_row(access, node)?, false)));
         }
         true
-    }
-
-    fn answer(&self, registry: &Registry, access: &Access) -> Answer {
-        let mut nodes: Vec<NodeShown> = self
-            .selected(registry, access)
-            .map(|node| NodeShown::of(node, &self.datacenter))
-            .filter(|node| self.filter.matches(node))
-            .collect();
-        sort_near(registry, &self.options, &mut nodes, |node| &node.node);
-        Answer::Json(encode(&nodes, self.pretty))
-    }
+    }))
 }
 
-async fn nodes(call: &Call<'_>) -> Result<Response, Failure> {
-    let options = call.read_options()?;
+fn services(call: &Call<'_>, options: ReadOptions) -> Result<Query, Failure> {
+    let filter = filter(&options)?;
     let datacenter = call.api.datacenter().clone();
-    let question = Nodes { filter: filter(&options)?, datacenter, pretty: call.pretty(), options };
-    read(call, &question.options, &question).await
-}
-
-#[derive(Clone)]
-struct Services {
-    options: ReadOptions,
-    filter: Arc<Filter<CatalogService>>,
-    datacenter: Text,
-    pretty: bool,
-}
-
-impl Services {
-    /// Whether the response depends on node rows.
-    fn needs_nodes(&self) -> bool {
-        !self.options.node_meta.is_empty() || self.options.filter.is_some() || self.options.peer.is_some()
-    }
-}
-
-impl BlockingQuery for Services {
-    fn topics(&self) -> Vec<Topic> {
-        if self.needs_nodes() { vec![Topic::Services, Topic::Nodes] } else { vec![Topic::Services] }
-    }
-
-    fn index(&self, registry: &Registry) -> Index {
-        if self.needs_nodes() {
-            registry.services_index().max(registry.nodes_index())
-        } else {
-            registry.services_index()
-        }
-    }
-
-    fn key(&self) -> Option<String> {
-        Some(common_key("services", "", &self.options, self.pretty))
-    }
-
-    fn is_cacheable(&self) -> bool {
-        true
-    }
-
-    fn for_stream(&self) -> Option<StreamedQuery> {
-        Some(Arc::new(self.clone()))
-    }
-
-    fn answer(&self, registry: &Registry, access: &Access) -> Answer {
+    let needs_nodes = !options.node_meta.is_empty() || options.filter.is_some() || options.peer.is_some();
+    let topics = if needs_nodes { vec![Topic::Services, Topic::Nodes] } else { vec![Topic::Services] };
+    let query = Query::new(topics, move |registry, access, pretty| {
         let mut services: BTreeMap<&ServiceName, BTreeSet<&Text>> = BTreeMap::new();
         for row in registry.services().filter(|row| access.allows(Resource::Service, row.name.as_str(), Level::Read)) {
             for (node, instance) in registry.members(row) {
-                let shown = !self.needs_nodes()
+                let is_shown = !needs_nodes
                     || (can_read_node(access, node)
-                        && has_meta(node, &self.options.node_meta)
-                        && self.filter.matches(&CatalogService::of(node, instance, &self.datacenter)));
-                if shown {
+                        && has_meta(node, &options.node_meta)
+                        && filter.matches(&CatalogService::of(node, instance, &datacenter)));
+                if is_shown {
                     services.entry(&row.name).or_default().extend(instance.tags.iter());
                 }
             }
         }
-        Answer::Json(encode(&services, self.pretty))
-    }
+        Answer::Json(encode(&services, pretty))
+    });
+    Ok(query.shared().cacheable())
 }
 
-async fn services(call: &Call<'_>) -> Result<Response, Failure> {
-    let options = call.read_options()?;
+fn service(call: &Call<'_>, options: ReadOptions, connect: bool) -> Result<Query, Failure> {
+    let selection = ServiceSelection::of(call, options, connect)?;
+    let filter = filter(&selection.options)?;
+    Ok(selection.clone().query(move |registry, access| {
+        let mut merger = selection.central.merger(registry);
+        let shown = selection.rows(registry, access).map(|(node, instance)| {
+            let mut shown = CatalogService::of(node, instance, &selection.datacenter);
+            merger.merge(&instance.kind, &mut shown.service_proxy);
+            shown
+        });
+        let mut services: Vec<CatalogService> = shown.filter(|service| filter.matches(service)).collect();
+        sort_near(registry, &selection.options, &mut services, |service| &service.node);
+        services
+    }))
+}
+
+/// A node by its name or id, with its instances as a map or as a list. Only the list supports merged settings.
+fn node(call: &Call<'_>, options: &ReadOptions, as_list: bool) -> Result<Query, Failure> {
+    let name = node_name(call.argument("Missing node name")?)?;
+    let central = if as_list { CentralConfig::of(call) } else { CentralConfig::Apart };
+    let filter = filter(options)?;
     let datacenter = call.api.datacenter().clone();
-    let question = Services { filter: filter(&options)?, datacenter, pretty: call.pretty(), options };
-    read(call, &question.options, &question).await
-}
-
-#[derive(Clone)]
-struct ServiceNodes {
-    name: ServiceName,
-    tags: Vec<String>,
-    /// Whether only mesh proxies of the service are wanted.
-    connect: bool,
-    central: CentralConfig,
-    options: ReadOptions,
-    filter: Arc<Filter<CatalogService>>,
-    datacenter: Text,
-    pretty: bool,
-}
-
-impl BlockingQuery for ServiceNodes {
-    fn topics(&self) -> Vec<Topic> {
-        self.central.topics(service_topics(&self.name, self.connect))
-    }
-
-    fn index(&self, registry: &Registry) -> Index {
-        self.central.index(registry, service_index(registry, &self.name, self.connect))
-    }
-
-    fn key(&self) -> Option<String> {
-        let kind = if self.connect { "catalog-connect" } else { "catalog" };
-        let mut key = common_key(kind, self.name.as_str(), &self.options, self.pretty);
-        for tag in &self.tags {
-            key.push_str("\nt");
-            key.push_str(tag);
-        }
-        self.central.mark(&mut key);
-        Some(key)
-    }
-
-    fn is_cacheable(&self) -> bool {
-        true
-    }
-
-    fn for_stream(&self) -> Option<StreamedQuery> {
-        Some(Arc::new(self.clone()))
-    }
-
-    fn answer(&self, registry: &Registry, access: &Access) -> Answer {
-        let mut merger = self.central.merger(registry);
-        let mut services: Vec<CatalogService> = service_rows(registry, &self.name, self.connect)
-            .filter(|(node, instance)| can_read_instance(access, node, instance))
-            .filter(|(node, instance)| has_tags(instance, &self.tags) && has_meta(node, &self.options.node_meta))
-            .map(|(node, instance)| {
-                let mut shown = CatalogService::of(node, instance, &self.datacenter);
-                merger.merge(&instance.kind, &mut shown.service_proxy);
-                shown
-            })
-            .filter(|service| self.filter.matches(service))
-            .collect();
-        sort_near(registry, &self.options, &mut services, |service| &service.node);
-        Answer::Json(encode(&services, self.pretty))
-    }
-}
-
-fn service_query(call: &Call<'_>, connect: bool, datacenter: &str) -> Result<ServiceNodes, Failure> {
-    let options = call.read_options()?;
-    Ok(ServiceNodes {
-        name: service_name(call.argument("Missing service name")?)?,
-        tags: tags(call),
-        connect,
-        central: CentralConfig::of(call),
-        filter: filter(&options)?,
-        datacenter: datacenter.into(),
-        pretty: call.pretty(),
-        options,
-    })
-}
-
-async fn service_nodes(call: &Call<'_>, connect: bool) -> Result<Response, Failure> {
-    let question = service_query(call, connect, call.api.datacenter())?;
-    read(call, &question.options, &question).await
-}
-
-async fn service(call: &Call<'_>) -> Result<Response, Failure> {
-    service_nodes(call, false).await
-}
-
-async fn connect(call: &Call<'_>) -> Result<Response, Failure> {
-    service_nodes(call, true).await
-}
-
-/// A node with its instances, as a map or as a list.
-#[derive(Clone)]
-struct OneNode {
-    name: NodeName,
-    as_list: bool,
-    /// Only the list supports merged settings.
-    central: CentralConfig,
-    options: ReadOptions,
-    filter: Arc<Filter<NodeService>>,
-    datacenter: Text,
-    pretty: bool,
-}
-
-impl BlockingQuery for OneNode {
-    fn topics(&self) -> Vec<Topic> {
-        self.central.topics(vec![Topic::Nodes, Topic::Services])
-    }
-
-    fn index(&self, registry: &Registry) -> Index {
-        self.central.index(registry, registry.nodes_index().max(registry.services_index()))
-    }
-
-    fn for_stream(&self) -> Option<StreamedQuery> {
-        Some(Arc::new(self.clone()))
-    }
-
-    fn answer(&self, registry: &Registry, access: &Access) -> Answer {
-        let local = self.options.peer.is_none();
-        let node = registry.node(&self.name).filter(|node| local && can_read_node(access, node));
-        let shown = node.is_some();
-        let node = node.map(|node| NodeShown::of(node, &self.datacenter));
-        let mut merger = self.central.merger(registry);
-        let services = registry
-            .instances_on(&self.name)
-            .filter(|instance| shown && access.allows(Resource::Service, instance.service.as_str(), Level::Read))
+    let is_local = options.peer.is_none();
+    Ok(Query::new(central.topics(vec![Topic::Nodes, Topic::Services]), move |registry, access, pretty| {
+        let node = registry.node(&name).or_else(|| registry.node_by_id(name.as_str()));
+        let node = node.filter(|node| is_local && can_read_node(access, node));
+        let mut merger = central.merger(registry);
+        let instances = node.into_iter().flat_map(|node| registry.instances_on(&node.name));
+        let services = instances
+            .filter(|instance| access.allows(Resource::Service, instance.service.as_str(), Level::Read))
             .map(|instance| {
                 let mut shown = NodeService::of(instance);
                 merger.merge(&instance.kind, &mut shown.proxy);
                 shown
             })
-            .filter(|service| self.filter.matches(service));
-        Answer::Json(if self.as_list {
-            encode(&CatalogNodeServices { node, services: services.collect() }, self.pretty)
+            .filter(|service| filter.matches(service));
+        let node = node.map(|node| NodeShown::of(node, &datacenter));
+        Answer::Json(if as_list {
+            encode(&CatalogNodeServices { node, services: services.collect() }, pretty)
         } else {
             let services = services.map(|service| (service.id.clone(), service)).collect();
-            encode(&node.map(|node| CatalogNode { node, services }), self.pretty)
+            encode(&node.map(|node| CatalogNode { node, services }), pretty)
         })
-    }
-}
-
-async fn one_node(call: &Call<'_>, as_list: bool) -> Result<Response, Failure> {
-    let options = call.read_options()?;
-    let question = OneNode {
-        name: node_name(call.argument("Missing node name")?)?,
-        as_list,
-        central: if as_list { CentralConfig::of(call) } else { CentralConfig::Apart },
-        filter: filter(&options)?,
-        datacenter: call.api.datacenter().clone(),
-        pretty: call.pretty(),
-        options,
-    };
-    read(call, &question.options, &question).await
-}
-
-async fn node(call: &Call<'_>) -> Result<Response, Failure> {
-    one_node(call, false).await
-}
-
-async fn node_services(call: &Call<'_>) -> Result<Response, Failure> {
-    one_node(call, true).await
+    }))
 }

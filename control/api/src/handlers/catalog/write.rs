@@ -1,5 +1,6 @@
 //! `/v1/catalog/register` and `deregister`: entries that are managed by external tools.
 
+use callboard_proto::acl::Resource;
 use callboard_proto::api::agent::ServiceRequest;
 use callboard_proto::api::catalog::{CatalogCheckRequest, CatalogServiceRequest, DeregisterRequest, RegisterRequest};
 use callboard_proto::api::check::{CheckRequest, NewCheck};
@@ -13,24 +14,20 @@ use callboard_proto::text::{Meta, Text};
 use callboard_proto::{Check, CheckId, CheckStatus, Index, InstanceId, Node, NodeName, ServiceName};
 use callboard_registry::{Command, Missing, NodeUpdate, Prune, Registration};
 
-use crate::reply::{Failure, Response, json};
-use crate::request::{BODY_MAX, Call};
-use crate::route::{Route, put};
-use crate::route_schema::*;
+use crate::request::call::{BODY_MAX, Call};
+use crate::response::reply::{Failure, Response, json};
+use crate::route::schema::*;
+use crate::route::{Right, Route, put};
 
 pub(crate) const ROUTES: &[Route] = &[
-    Route {
-        path: "/v1/catalog/register",
-        operations: &[put("Register a node, an instance and checks in one step", |call| Box::pin(register(call)))
-            .accepts(schema_of::<RegisterRequest>())
-            .returns(schema_of::<bool>())],
-    },
-    Route {
-        path: "/v1/catalog/deregister",
-        operations: &[put("Deregister a node, an instance or a check", |call| Box::pin(deregister(call)))
-            .accepts(schema_of::<DeregisterRequest>())
-            .returns(schema_of::<bool>())],
-    },
+    put("/v1/catalog/register", "Register a node, an instance and checks in one step", |call| Box::pin(register(call)))
+        .accepts(schema_of::<RegisterRequest>())
+        .returns(schema_of::<bool>())
+        .needs(Right::Writing(&[Resource::Node, Resource::Service])),
+    put("/v1/catalog/deregister", "Deregister a node, an instance or a check", |call| Box::pin(deregister(call)))
+        .accepts(schema_of::<DeregisterRequest>())
+        .returns(schema_of::<bool>())
+        .needs(Right::Writing(&[Resource::Node, Resource::Service])),
 ];
 
 fn refused(message: impl Into<String>) -> Failure {

@@ -14,10 +14,10 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::api::Api;
-use crate::change_stream::{LIFE, MEDIA_TYPE};
-use crate::reply::{Failure, Response};
-use crate::request::Call;
-use crate::response_body::{LineStream, ResponseBody};
+use crate::read::change_stream::{LIFE, MEDIA_TYPE};
+use crate::request::call::Call;
+use crate::response::body::{LineStream, ResponseBody};
+use crate::response::reply::{Failure, Response};
 
 /// The minimum time between two responses or lines with changes.
 pub(super) const GATHER: Duration = Duration::from_millis(250);

@@ -8,14 +8,14 @@ use callboard_node::change_log::{ChangeLog, ChangeRow, RowFilter, RowKind};
 use callboard_proto::api::meta;
 use http::{HeaderName, HeaderValue};
 use serde::Serialize;
-use tokio::time::Instant;
 
 use super::lines::{self, Freshness, line};
 use crate::api::Api;
-use crate::reply::{Failure, Response, json, mark_filtered};
-use crate::request::Call;
-use crate::route::{Route, get};
-use crate::route_schema::*;
+use crate::read::wait::Wait;
+use crate::request::call::Call;
+use crate::response::reply::{Failure, Response};
+use crate::route::schema::*;
+use crate::route::{Mark, Route, get};
 
 const SELECT: &[Parameter] = &[
     parameter(
@@ -29,13 +29,11 @@ const SELECT: &[Parameter] = &[
     parameter("limit", "The maximum number of changes to return, the latest ones", Value::Number),
 ];
 
-pub(crate) const ROUTES: &[Route] = &[Route {
-    path: "/v1/changes",
-    operations: &[get("List the last changes that this server knows", |call| Box::pin(list(call)))
+pub(crate) const ROUTES: &[Route] =
+    &[get("/v1/changes", "List the last changes that this server knows", |call| Box::pin(list(call)))
         .with(&[READ, SELECT])
         .returns(schema_of::<Vec<ChangeRow>>())
-        .extension()],
-}];
+        .marked(Mark::Extension)];
 
 const INDEX: HeaderName = HeaderName::from_static(meta::INDEX);
 
@@ -82,21 +80,17 @@ async fn list(call: &Call<'_>) -> Result<Response, Failure> {
         return lines::open(call, Rows { selection, last: None });
     }
     let mut changed = log.subscribe();
-    let deadline = Instant::now() + call.api.limits.load().wait(options.wait, fastrand::u64(..));
+    let wait = Wait::begin(call.api, options.wait);
     let mut over = false;
     loop {
         let rows = selection.rows(log, &access, 0);
         let last = rows.last().map_or(1, |row| row.id);
         if options.index.is_none_or(|index| index.0 != last) || over {
-            let mut response = json(&rows, call.pretty());
+            let mut response = call.filtered(&rows, &access);
             response.headers_mut().insert(INDEX, HeaderValue::from(last));
-            if access.left_out() {
-                mark_filtered(&mut response);
-            }
             return Ok(response);
         }
-        let _waits = call.api.telemetry.waiter();
-        over = !call.api.wait(deadline, changed.changed()).await;
+        over = !wait.until(changed.changed()).await;
         access = call.access()?;
     }
 }

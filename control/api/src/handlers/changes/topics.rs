@@ -11,19 +11,18 @@ use tokio::time::Instant;
 
 use super::lines::{self, Freshness, GATHER, line};
 use crate::api::Api;
-use crate::read_headers::stamp;
-use crate::reply::{Failure, Response, json};
-use crate::request::Call;
-use crate::route::{Route, get};
-use crate::route_schema::*;
+use crate::read::headers::stamp;
+use crate::read::wait::Wait;
+use crate::request::call::Call;
+use crate::response::reply::{Failure, Response, json};
+use crate::route::schema::*;
+use crate::route::{Mark, Route, get};
 
-pub(crate) const ROUTES: &[Route] = &[Route {
-    path: "/v1/changes/topics",
-    operations: &[get("Tell which topics changed", |call| Box::pin(topics(call)))
+pub(crate) const ROUTES: &[Route] =
+    &[get("/v1/changes/topics", "Tell which topics changed", |call| Box::pin(topics(call)))
         .with(&[READ])
         .returns(schema_of::<ChangedTopics>())
-        .extension()],
-}];
+        .marked(Mark::Extension)];
 
 /// Which topics changed.
 #[derive(Serialize, JsonSchema)]
@@ -43,23 +42,23 @@ async fn topics(call: &Call<'_>) -> Result<Response, Failure> {
     let options = call.read_options()?;
     let index = options.index.filter(|index| *index > Index::ZERO);
     let access = call.access()?;
-    let (api, log) = (call.api, &call.api.changes);
+    let api = call.api;
+    let log = &call.api.changes;
     if call.accept_changes {
         let rights = access.fingerprint().map(Text::from);
         return lines::open(call, Topics { index, position: None, rights });
     }
     let mut changed = log.subscribe();
     let begun = Instant::now();
-    let deadline = begun + api.limits.load().wait(options.wait, fastrand::u64(..));
+    let wait = Wait::begin(api, options.wait);
     let mut news = log.since_index(index, &access);
     if index.is_some() {
-        let _waits = api.telemetry.waiter();
-        while news.subjects.is_empty() && api.wait(deadline, changed.changed()).await {
+        while news.subjects.is_empty() && wait.until(changed.changed()).await {
             tokio::time::sleep_until(begun + GATHER).await;
             news = log.since(news.position, &call.access()?);
         }
     }
-    let view = api.cluster.query_within(options.consistency, options.max_stale).await?;
+    let view = call.view(&options).await?;
     let freshness = Freshness::of(api).await?;
     let answer = ChangedTopics { index: news.index, topics: news.subjects, freshness };
     let mut response = json(&answer, call.pretty());

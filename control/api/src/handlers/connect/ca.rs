@@ -1,11 +1,8 @@
 //! `/v1/connect/ca…`: root certificates and settings of the CA.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 use callboard_cluster::acl::Access;
 use callboard_node::connect::{Error, domain};
-use callboard_proto::Index;
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::connect::{CaConfigurationShown, CaRootShown, CaRoots};
 use callboard_proto::api::query::parse_bool;
@@ -14,35 +11,33 @@ use callboard_registry::{CaRoot, Registry, Topic};
 use http::HeaderValue;
 use http::header::CONTENT_TYPE;
 
-use crate::blocking_query::read;
-use crate::question::{Answer, BlockingQuery, StreamedQuery};
-use crate::reply::{Failure, Response, encode, json};
-use crate::request::{BODY_MAX, Call};
-use crate::route::Route;
-use crate::route_schema::*;
-use crate::timestamp::rfc3339;
-use crate::{reply, route};
+use crate::query::{Answer, Query};
+use crate::read::blocking::read;
+use crate::request::call::{BODY_MAX, Call};
+use crate::response::reply;
+use crate::response::reply::{Failure, Response, json};
+use crate::response::timestamp::rfc3339;
+use crate::route;
+use crate::route::schema::*;
+use crate::route::{Host, Right, Route};
 
 pub(crate) const ROUTES: &[Route] = &[
-    Route {
-        path: "/v1/connect/ca/roots",
-        operations: &[route::get("List the root certificates of the service mesh", |call| {
-            Box::pin(roots(call, Shape::AsAsked))
-        })
-        .with(&[READ, PEM])
-        .returns(Body::Several(&[schema_of::<CaRoots>(), Body::Media(PEM_CHAIN)]))],
-    },
-    Route {
-        path: "/v1/connect/ca/configuration",
-        operations: &[
-            route::get("Read the configuration of the CA", |call| Box::pin(configuration(call)))
-                .returns(schema_of::<CaConfigurationShown>()),
-            route::put("Update the configuration of the CA", |call| Box::pin(configure(call)))
-                .at_primary()
-                .accepts(Body::Object(CA_SETTINGS))
-                .returns(Body::Empty),
-        ],
-    },
+    route::get("/v1/connect/ca/roots", "List the root certificates of the service mesh", |call| {
+        Box::pin(roots(call, Shape::AsAsked))
+    })
+    .with(&[READ, PEM])
+    .returns(Body::Several(&[schema_of::<CaRoots>(), Body::Media(PEM_CHAIN)]))
+    .on(Host::Writer),
+    route::get("/v1/connect/ca/configuration", "Read the configuration of the CA", |call| {
+        Box::pin(configuration(call))
+    })
+    .returns(schema_of::<CaConfigurationShown>())
+    .on(Host::Writer)
+    .needs(Right::Global(Resource::Operator, Level::Read)),
+    route::put("/v1/connect/ca/configuration", "Update the configuration of the CA", |call| Box::pin(configure(call)))
+        .at_primary()
+        .accepts(Body::Object(CA_SETTINGS))
+        .needs(Right::Global(Resource::Operator, Level::Write)),
 ];
 
 /// The media type of concatenated certificates.
@@ -83,12 +78,13 @@ pub(crate) async fn roots(call: &mut Call<'_>, shape: Shape) -> Result<Response,
     call.api.authority.started().await?;
     let pem = shape == Shape::AsAsked
         && call.params.get("pem").is_some_and(|asked| asked.is_empty() || parse_bool(asked) == Some(true));
-    read(call, &options, &Roots { pretty: call.pretty(), pem }).await
+    let topics = vec![Topic::CaRoots];
+    let query = if pem { Query::new(topics, |registry, _, _| as_pem(registry)) } else { Query::json(topics, show_all) };
+    read(call, &options, query.cacheable()).await
 }
 
 async fn configuration(call: &mut Call<'_>) -> Result<Response, Failure> {
     call.read_options()?;
-    call.permit(Resource::Operator, "", Level::Read)?;
     let registry = call.api.authority.started().await?;
     let settings = registry.ca_settings();
     let shown = CaConfigurationShown {
@@ -103,7 +99,6 @@ async fn configuration(call: &mut Call<'_>) -> Result<Response, Failure> {
 }
 
 async fn configure(call: &mut Call<'_>) -> Result<Response, Failure> {
-    call.permit(Resource::Operator, "", Level::Write)?;
     let body = call.body(BODY_MAX).await?;
     call.api.authority.configure(&body).await?;
     Ok(reply::empty())
@@ -128,43 +123,17 @@ fn show(root: &CaRoot, trust_domain: &Text) -> CaRootShown {
     }
 }
 
-/// All root certificates.
-#[derive(Clone)]
-struct Roots {
-    pretty: bool,
-    pem: bool,
+fn as_pem(registry: &Registry) -> Answer {
+    let all: String = registry.ca_roots().map(|root| &*root.certificate).collect();
+    let mut response = reply::json_bytes(Bytes::from(all));
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(PEM_CHAIN));
+    Answer::Ready(Box::new(response))
 }
 
-impl BlockingQuery for Roots {
-    fn topics(&self) -> Vec<Topic> {
-        vec![Topic::CaRoots]
-    }
-
-    fn index(&self, registry: &Registry) -> Index {
-        registry.ca_index()
-    }
-
-    fn is_cacheable(&self) -> bool {
-        true
-    }
-
-    fn for_stream(&self) -> Option<StreamedQuery> {
-        Some(Arc::new(self.clone()))
-    }
-
-    fn answer(&self, registry: &Registry, _access: &Access) -> Answer {
-        if self.pem {
-            let all: String = registry.ca_roots().map(|root| &*root.certificate).collect();
-            let mut response = reply::json_bytes(Bytes::from(all));
-            let kind = HeaderValue::from_static(PEM_CHAIN);
-            response.headers_mut().insert(CONTENT_TYPE, kind);
-            return Answer::Ready(Box::new(response));
-        }
-        let shown = CaRoots {
-            active_root_id: registry.ca_active().map(|root| root.id.clone()).unwrap_or_default(),
-            trust_domain: domain(registry.trust_domain()).into(),
-            roots: registry.ca_roots().map(|root| show(root, registry.trust_domain())).collect(),
-        };
-        Answer::Json(encode(&shown, self.pretty))
+fn show_all(registry: &Registry, _: &Access) -> CaRoots {
+    CaRoots {
+        active_root_id: registry.ca_active().map(|root| root.id.clone()).unwrap_or_default(),
+        trust_domain: domain(registry.trust_domain()).into(),
+        roots: registry.ca_roots().map(|root| show(root, registry.trust_domain())).collect(),
     }
 }

@@ -1,39 +1,35 @@
 //! `/v1/discovery-chain/`: the route of a service, compiled from config entries.
 
-use std::sync::Arc;
-
-use callboard_cluster::acl::Access;
 use callboard_node::connect::{Error, domain};
-use callboard_proto::Index;
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::decode::{Unknown, from_slice};
 use callboard_proto::api::discovery_chain::{ChainAnswer, ChainRequest};
 use callboard_proto::config_entry::compile::Asked;
-use callboard_registry::{CHAIN_KINDS, Registry, Topic};
+use callboard_registry::{CHAIN_KINDS, Topic};
 use http::StatusCode;
 
-use crate::blocking_query::read;
-use crate::question::{Answer, BlockingQuery, StreamedQuery};
-use crate::reply::{Failure, Response, encode};
-use crate::request::{BODY_MAX, Call};
-use crate::route::Route;
-use crate::route_schema::*;
-use crate::{reply, route};
+use crate::query::{Answer, Query};
+use crate::read::blocking::read;
+use crate::request::call::{BODY_MAX, Call};
+use crate::response::reply::{Failure, Response, encode};
+use crate::route;
+use crate::route::schema::*;
+use crate::route::{Host, Route};
 
-pub(crate) const ROUTES: &[Route] = &[Route {
-    path: "/v1/discovery-chain/",
-    operations: &[
-        route::get("Compile the discovery chain of a service", |call| Box::pin(chain(call)))
-            .of("service")
-            .with(&[READ, COMPILE])
-            .returns(schema_of::<ChainAnswer>()),
-        route::post("Compile the discovery chain of a service with overrides", |call| Box::pin(chain(call)))
-            .of("service")
-            .with(&[READ, COMPILE])
-            .accepts(maybe::<ChainRequest>())
-            .returns(schema_of::<ChainAnswer>()),
-    ],
-}];
+pub(crate) const ROUTES: &[Route] = &[
+    route::get("/v1/discovery-chain/{service}", "Compile the discovery chain of a service", |call| {
+        Box::pin(chain(call))
+    })
+    .with(&[READ, COMPILE])
+    .returns(schema_of::<ChainAnswer>())
+    .on(Host::Writer),
+    route::post("/v1/discovery-chain/{service}", "Compile the discovery chain of a service with overrides", |call| {
+        Box::pin(chain(call))
+    })
+    .with(&[READ, COMPILE])
+    .accepts(maybe::<ChainRequest>())
+    .returns(schema_of::<ChainAnswer>()),
+];
 
 const COMPILE: &[Parameter] = &[parameter("compile-dc", "The datacenter to compile the chain for", Value::Text)];
 
@@ -56,45 +52,13 @@ async fn chain(call: &mut Call<'_>) -> Result<Response, Failure> {
         Err(error) => return Err(error.into()),
     }
     let datacenter = call.params.filled("compile-dc").unwrap_or(call.api.datacenter()).to_lowercase();
-    read(call, &options, &Chained { service, datacenter, request, pretty: call.pretty() }).await
-}
-
-/// The discovery chain of one service.
-#[derive(Clone)]
-struct Chained {
-    service: String,
-    datacenter: String,
-    request: ChainRequest,
-    pretty: bool,
-}
-
-impl BlockingQuery for Chained {
-    fn topics(&self) -> Vec<Topic> {
-        CHAIN_KINDS.into_iter().map(Topic::Config).chain([Topic::CaRoots]).collect()
-    }
-
-    fn index(&self, registry: &Registry) -> Index {
-        CHAIN_KINDS.into_iter().map(|kind| registry.config_index(kind)).fold(registry.ca_index(), Ord::max)
-    }
-
-    fn is_cacheable(&self) -> bool {
-        true
-    }
-
-    fn for_stream(&self) -> Option<StreamedQuery> {
-        Some(Arc::new(self.clone()))
-    }
-
-    fn answer(&self, registry: &Registry, access: &Access) -> Answer {
-        // The permission may have been removed during the wait.
-        if !access.allows(Resource::Service, &self.service, Level::Read) {
-            return Answer::Ready(Box::new(reply::text(StatusCode::FORBIDDEN, "Permission denied")));
+    let topics = CHAIN_KINDS.into_iter().map(Topic::Config).chain([Topic::CaRoots]).collect();
+    let query = Query::new(topics, move |registry, _, pretty| {
+        let trust_domain = &domain(registry.trust_domain());
+        match registry.chain(Asked { service: &service, datacenter: &datacenter, trust_domain, request: &request }) {
+            Ok(chain) => Answer::Json(encode(&ChainAnswer { chain }, pretty)),
+            Err(error) => Answer::text(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()),
         }
-        let trust_domain = domain(registry.trust_domain());
-        let (service, datacenter, request) = (&*self.service, &*self.datacenter, &self.request);
-        match registry.chain(Asked { service, datacenter, trust_domain: &trust_domain, request }) {
-            Ok(chain) => Answer::Json(encode(&ChainAnswer { chain }, self.pretty)),
-            Err(error) => Answer::Ready(Box::new(reply::text(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))),
-        }
-    }
+    });
+    read(call, &options, query.cacheable().needs(Resource::Service, call.rest, Level::Read)).await
 }

@@ -4,8 +4,8 @@ use callboard_proto::config_entry::{ConfigEntry, EntryKind, ServiceIntentions};
 use callboard_proto::intention::ANY;
 use callboard_registry::{ConfigRow, Registry};
 
-use crate::reply::Failure;
-use crate::request::Call;
+use crate::request::call::Call;
+use crate::response::reply::Failure;
 
 /// Parses a service name, which may have the prefix of the default namespace and partition.
 pub(crate) fn service_in(field: &str, text: &str) -> Result<String, Failure> {

@@ -15,9 +15,10 @@ use callboard_proto::text::Text;
 use callboard_registry::{Command, Outcome};
 
 use super::intention_input::{ends, rows, service_in};
-use crate::reply::{Failure, Response, encode, json};
-use crate::request::{BODY_MAX, Call};
-use crate::timestamp::{now, rfc3339};
+use crate::guard::pattern_budget;
+use crate::request::call::{BODY_MAX, Call};
+use crate::response::reply::{Failure, Response, encode, json};
+use crate::response::timestamp::{now, rfc3339};
 
 /// How often a write is retried after a concurrent change.
 const TRIES: usize = 16;
@@ -37,8 +38,10 @@ async fn edit(call: &Call<'_>, destination: &str, change: &Edit<'_>) -> Result<(
         let before = entry.sources.clone();
         change(&mut entry.sources)?;
         // An unusable intention from an earlier release must not prevent a denial of another source.
-        let changed = |source: &&SourceIntention| !before.contains(source);
-        entry.sources.iter().filter(changed).try_for_each(check_source).map_err(Failure::BadRequest)?;
+        let changed = entry.sources.iter().filter(|source| !before.contains(source));
+        let check =
+            || pattern_budget::check_sources(changed.clone()).and_then(|()| changed.clone().try_for_each(check_source));
+        call.api.heavy(check).await.map_err(Failure::BadRequest)?;
         let seen = row.map_or(Index::ZERO, |row| row.modified);
         let command = if entry.sources.is_empty() {
             if row.is_none() {
@@ -48,7 +51,7 @@ async fn edit(call: &Call<'_>, destination: &str, change: &Edit<'_>) -> Result<(
         } else {
             entry.normalise();
             let entry = ConfigEntry::Intentions(Box::new(entry));
-            entry.validate().map_err(|error| Failure::BadRequest(error.to_string()))?;
+            call.api.heavy(|| entry.validate()).await.map_err(|error| Failure::BadRequest(error.to_string()))?;
             let body = String::from_utf8_lossy(&encode(&entry, false)).as_ref().into();
             Command::ConfigSet { body, cas: Some(seen) }
         };

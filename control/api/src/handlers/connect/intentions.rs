@@ -4,92 +4,79 @@
 //! applies.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use callboard_cluster::acl::Access;
-use callboard_proto::Index;
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::intention::{IntentionBody, IntentionCheck, IntentionId, IntentionShown};
 use callboard_proto::api::meta::DEFAULT_INTENTION_POLICY;
 use callboard_proto::api::query::ReadOptions;
 use callboard_proto::config_entry::EntryKind;
-use callboard_proto::filter::Filter;
 use callboard_proto::intention::{End, Intention, sorted};
 use callboard_registry::{Registry, Topic};
 use http::{HeaderValue, StatusCode};
 
 use super::intention_input::{ends, rows, service_in};
 use super::intention_write::{create, delete_by_id, delete_exact, put_by_id, put_exact};
-use crate::blocking_query::read;
-use crate::question::{Answer, BlockingQuery, StreamedQuery};
-use crate::reply::{self, Failure, Response, encode, json};
-use crate::request::Call;
-use crate::route::{Route, delete, get, post, put};
-use crate::route_schema::*;
-use crate::row_filter::filter;
+use crate::query::{Answer, Query};
+use crate::read::blocking::read;
+use crate::read::row_filter::filter;
+use crate::request::call::Call;
+use crate::response::reply::{Failure, Response, encode, json};
+use crate::route::schema::*;
+use crate::route::{Host, Mark, Right, Route, delete, get, post, put, query};
 
 pub(crate) const ROUTES: &[Route] = &[
-    Route {
-        path: "/v1/connect/intentions",
-        operations: &[
-            get("List intentions by precedence", |call| Box::pin(list(call)))
-                .with(&[READ, FILTER])
-                .returns(schema_of::<Vec<IntentionShown>>()),
-            post("Create an intention with an id", |call| Box::pin(create(call)))
-                .at_primary()
-                .accepts(schema_of::<IntentionBody>())
-                .returns(schema_of::<IntentionId>()),
-        ],
-    },
-    Route {
-        path: "/v1/connect/intentions/match",
-        operations: &[get("List the intentions that can apply to calls from or to services", |call| {
-            Box::pin(matching(call))
-        })
-        .with(&[READ, ONE_END])
-        .returns(schema_of::<BTreeMap<String, Vec<IntentionShown>>>())],
-    },
-    Route {
-        path: "/v1/connect/intentions/check",
-        operations: &[get("Check whether a service may call another", |call| Box::pin(check(call)))
-            .with(&[BOTH_ENDS])
-            .returns(schema_of::<IntentionCheck>())],
-    },
-    Route {
-        path: "/v1/connect/intentions/exact",
-        operations: &[
-            get("Read the intention for a source and a destination", |call| Box::pin(exact(call)))
-                .with(&[READ, BOTH_ENDS])
-                .returns(schema_of::<IntentionShown>()),
-            put("Create or update the intention for a source and a destination", |call| Box::pin(put_exact(call)))
-                .at_primary()
-                .with(&[BOTH_ENDS])
-                .accepts(schema_of::<IntentionBody>())
-                .returns(schema_of::<bool>()),
-            delete("Delete the intention for a source and a destination", |call| Box::pin(delete_exact(call)))
-                .at_primary()
-                .with(&[BOTH_ENDS])
-                .returns(schema_of::<bool>()),
-        ],
-    },
-    Route {
-        path: "/v1/connect/intentions/",
-        operations: &[
-            get("Read an intention by id", |call| Box::pin(by_id(call)))
-                .of("id")
-                .with(&[READ])
-                .returns(schema_of::<IntentionShown>()),
-            put("Update an intention by id", |call| Box::pin(put_by_id(call)))
-                .at_primary()
-                .of("id")
-                .accepts(schema_of::<IntentionBody>())
-                .returns(schema_of::<IntentionId>()),
-            delete("Delete an intention by id", |call| Box::pin(delete_by_id(call)))
-                .at_primary()
-                .of("id")
-                .returns(schema_of::<bool>()),
-        ],
-    },
+    query("/v1/connect/intentions", "List intentions by precedence", list)
+        .with(&[READ, FILTER])
+        .returns(schema_of::<Vec<IntentionShown>>()),
+    post("/v1/connect/intentions", "Create an intention with an id", |call| Box::pin(create(call)))
+        .at_primary()
+        .accepts(schema_of::<IntentionBody>())
+        .returns(schema_of::<IntentionId>())
+        .marked(Mark::Referring)
+        .needs(Right::Writing(&[Resource::Intention])),
+    get("/v1/connect/intentions/match", "List the intentions that can apply to calls from or to services", |call| {
+        Box::pin(matching(call))
+    })
+    .with(&[READ, ONE_END])
+    .returns(schema_of::<BTreeMap<String, Vec<IntentionShown>>>())
+    .marked(Mark::FollowsPolicy),
+    get("/v1/connect/intentions/check", "Check whether a service may call another", |call| Box::pin(check(call)))
+        .with(&[BOTH_ENDS])
+        .returns(schema_of::<IntentionCheck>())
+        .on(Host::Writer)
+        .marked(Mark::FollowsPolicy),
+    query("/v1/connect/intentions/exact", "Read the intention for a source and a destination", exact)
+        .with(&[READ, BOTH_ENDS])
+        .returns(schema_of::<IntentionShown>()),
+    put("/v1/connect/intentions/exact", "Create or update the intention for a source and a destination", |call| {
+        Box::pin(put_exact(call))
+    })
+    .at_primary()
+    .with(&[BOTH_ENDS])
+    .accepts(schema_of::<IntentionBody>())
+    .returns(schema_of::<bool>())
+    .marked(Mark::Referring),
+    delete("/v1/connect/intentions/exact", "Delete the intention for a source and a destination", |call| {
+        Box::pin(delete_exact(call))
+    })
+    .at_primary()
+    .with(&[BOTH_ENDS])
+    .returns(schema_of::<bool>())
+    .marked(Mark::Referring),
+    query("/v1/connect/intentions/{id}", "Read an intention by id", by_id)
+        .with(&[READ])
+        .returns(schema_of::<IntentionShown>()),
+    put("/v1/connect/intentions/{id}", "Update an intention by id", |call| Box::pin(put_by_id(call)))
+        .at_primary()
+        .accepts(schema_of::<IntentionBody>())
+        .returns(schema_of::<IntentionId>())
+        .marked(Mark::Referring)
+        .needs(Right::Writing(&[Resource::Intention])),
+    delete("/v1/connect/intentions/{id}", "Delete an intention by id", |call| Box::pin(delete_by_id(call)))
+        .at_primary()
+        .returns(schema_of::<bool>())
+        .marked(Mark::Referring),
 ];
 
 const ONE_END: &[Parameter] = &[
@@ -119,10 +106,12 @@ fn show(registry: &Registry, intention: &Intention<'_>) -> IntentionShown {
     IntentionShown::new(intention, created, modified)
 }
 
-async fn list(call: &mut Call<'_>) -> Result<Response, Failure> {
-    let options = call.read_options()?;
+fn list(_: &Call<'_>, options: ReadOptions) -> Result<Query, Failure> {
     let filter = filter::<IntentionShown>(&options)?;
-    read(call, &options, &All { filter, pretty: call.pretty() }).await
+    Ok(Query::json(topics(), move |registry, access| {
+        let seen = sorted(all(registry)).into_iter().filter(|intention| visible(access, intention));
+        seen.map(|intention| show(registry, &intention)).filter(|row| filter.matches(row)).collect::<Vec<_>>()
+    }))
 }
 
 async fn matching(call: &mut Call<'_>) -> Result<Response, Failure> {
@@ -140,13 +129,9 @@ async fn matching(call: &mut Call<'_>) -> Result<Response, Failure> {
     if names.is_empty() {
         return Err(Failure::BadRequest("required query parameter 'name' not set".to_owned()));
     }
-    let query = Matching { end, names, pretty: call.pretty() };
-    let permit =
-        |call: &Call<'_>| query.names.iter().try_for_each(|name| call.permit(Resource::Intention, name, Level::Read));
-    permit(call)?;
-    let mut response = read(call, &options, &query).await?;
-    // The permission may have been removed during the wait. An empty list would lift the denials of a proxy.
-    permit(call)?;
+    // An empty list instead of a refusal would lift the denials of a proxy.
+    let needing = |query: Query, name: &String| query.needs(Resource::Intention, name, Level::Read);
+    let mut response = read(call, &options, names.iter().fold(matched(end, names.clone()), needing)).await?;
     let default = HeaderValue::from_static(call.api.authority.default_action().as_str());
     response.headers_mut().insert(DEFAULT_INTENTION_POLICY, default);
     Ok(response)
@@ -157,77 +142,41 @@ async fn check(call: &mut Call<'_>) -> Result<Response, Failure> {
     let (source, destination) = ends(call)?;
     // The response contains only the decision, not the intention.
     call.permit(Resource::Service, &destination, Level::Read)?;
-    let view = call.api.cluster.query_within(options.consistency, options.max_stale).await?;
+    let view = call.view(&options).await?;
     let default = call.api.authority.default_action();
     let (allowed, _) = view.registry.authorize(&source, &destination, default);
     Ok(json(&IntentionCheck { allowed }, call.pretty()))
 }
 
-async fn exact(call: &mut Call<'_>) -> Result<Response, Failure> {
-    let options = call.read_options()?;
+fn exact(call: &Call<'_>, _: ReadOptions) -> Result<Query, Failure> {
     let (source, destination) = ends(call)?;
     call.permit(Resource::Intention, &destination, Level::Read)?;
     let missing = format!("Intention not found: default/{source} => default/{destination}");
-    one(call, &options, Which::Ends(source, destination), missing).await
+    Ok(one(Which::Ends(source, destination), missing))
 }
 
-async fn by_id(call: &mut Call<'_>) -> Result<Response, Failure> {
-    let options = call.read_options()?;
+fn by_id(call: &Call<'_>, _: ReadOptions) -> Result<Query, Failure> {
     let id = call.argument("Missing intention ID")?.to_owned();
     if uuid::Uuid::try_parse(&id).is_err() {
         let id: String = id.chars().take(64).collect();
         return Err(Failure::BadRequest(format!("Invalid intention ID: {id:?} is not a UUID")));
     }
     let missing = format!("Intention not found: {id}");
-    one(call, &options, Which::Id(id), missing).await
+    Ok(one(Which::Id(id), missing))
 }
 
-async fn one(call: &Call<'_>, options: &ReadOptions, which: Which, missing: String) -> Result<Response, Failure> {
-    read(call, options, &One { which, missing, pretty: call.pretty() }).await
+fn one(which: Which, missing: String) -> Query {
+    let indexed = which.clone();
+    let find = move |registry: &Registry, access: &Access| {
+        which.find(registry).filter(|found| visible(access, found)).map(|found| show(registry, &found))
+    };
+    Query::one(topics(), find, move || Answer::text(StatusCode::NOT_FOUND, missing.clone())).indexed(move |registry| {
+        Some(registry.config(EntryKind::ServiceIntentions, indexed.find(registry)?.destination)?.modified)
+    })
 }
 
 fn topics() -> Vec<Topic> {
     vec![Topic::Config(EntryKind::ServiceIntentions)]
-}
-
-fn index(registry: &Registry) -> Index {
-    registry.config_index(EntryKind::ServiceIntentions)
-}
-
-/// All intentions.
-#[derive(Clone)]
-struct All {
-    filter: Arc<Filter<IntentionShown>>,
-    pretty: bool,
-}
-
-impl BlockingQuery for All {
-    fn topics(&self) -> Vec<Topic> {
-        topics()
-    }
-
-    fn index(&self, registry: &Registry) -> Index {
-        index(registry)
-    }
-
-    fn for_stream(&self) -> Option<StreamedQuery> {
-        Some(Arc::new(self.clone()))
-    }
-
-    fn answer(&self, registry: &Registry, access: &Access) -> Answer {
-        let seen = sorted(all(registry)).into_iter().filter(|intention| visible(access, intention));
-        let shown: Vec<IntentionShown> =
-            seen.map(|intention| show(registry, &intention)).filter(|row| self.filter.matches(row)).collect();
-        Answer::Json(encode(&shown, self.pretty))
-    }
-}
-
-/// The intentions that can apply to calls of some services.
-#[derive(Clone)]
-struct Matching {
-    end: End,
-    names: Vec<String>,
-    pretty: bool,
 }
 
 /// An intention with what its entry requires of all callers.
@@ -239,37 +188,20 @@ struct Matched<'a> {
     jwt: Option<&'a serde_json::Value>,
 }
 
-impl BlockingQuery for Matching {
-    fn topics(&self) -> Vec<Topic> {
-        topics()
-    }
-
-    fn index(&self, registry: &Registry) -> Index {
-        index(registry)
-    }
-
-    fn is_cacheable(&self) -> bool {
-        true
-    }
-
-    fn for_stream(&self) -> Option<StreamedQuery> {
-        Some(Arc::new(self.clone()))
-    }
-
-    fn answer(&self, registry: &Registry, access: &Access) -> Answer {
+/// The intentions that can apply to calls of some services.
+fn matched(end: End, names: Vec<String>) -> Query {
+    let query = Query::new(topics(), move |registry, _, pretty| {
         let of = |name: &String| {
-            let seen = access.allows(Resource::Intention, name, Level::Read);
-            let found = match self.end {
+            let found = match end {
                 End::Destination => sorted(registry.intentions_to(name)),
                 End::Source => sorted(all(registry).filter(|intention| intention.concerns(End::Source, name))),
             };
-            let some = found.iter().filter(|_| seen);
             let row = |intention| Matched { shown: show(registry, intention), jwt: registry.required_jwt(intention) };
-            (name.clone(), some.map(row).collect::<Vec<_>>())
+            (name.clone(), found.iter().map(row).collect::<Vec<_>>())
         };
-        let shown: BTreeMap<String, Vec<Matched<'_>>> = self.names.iter().map(of).collect();
-        Answer::Json(encode(&shown, self.pretty))
-    }
+        Answer::Json(encode(&names.iter().map(of).collect::<BTreeMap<_, _>>(), pretty))
+    });
+    query.cacheable()
 }
 
 /// Selects one intention.
@@ -281,49 +213,14 @@ enum Which {
     Id(String),
 }
 
-/// One intention.
-#[derive(Clone)]
-struct One {
-    which: Which,
-    missing: String,
-    pretty: bool,
-}
-
-impl One {
+impl Which {
     fn find<'a>(&self, registry: &'a Registry) -> Option<Intention<'a>> {
-        match &self.which {
+        match self {
             Which::Ends(source, destination) => registry.intentions_to(destination).find(|intention| {
                 intention.source.name.eq_ignore_ascii_case(source)
                     && intention.destination.eq_ignore_ascii_case(destination)
             }),
             Which::Id(id) => all(registry).find(|intention| intention.source.legacy_id == *id),
-        }
-    }
-}
-
-impl BlockingQuery for One {
-    fn topics(&self) -> Vec<Topic> {
-        topics()
-    }
-
-    fn index(&self, registry: &Registry) -> Index {
-        let found = self.find(registry);
-        let row = found.and_then(|found| registry.config(EntryKind::ServiceIntentions, found.destination));
-        row.map_or_else(|| index(registry), |row| row.modified)
-    }
-
-    fn is_absent(&self, registry: &Registry) -> bool {
-        self.find(registry).is_none()
-    }
-
-    fn for_stream(&self) -> Option<StreamedQuery> {
-        Some(Arc::new(self.clone()))
-    }
-
-    fn answer(&self, registry: &Registry, access: &Access) -> Answer {
-        match self.find(registry).filter(|found| visible(access, found)) {
-            Some(found) => Answer::Json(encode(&show(registry, &found), self.pretty)),
-            None => Answer::Ready(Box::new(reply::text(StatusCode::NOT_FOUND, self.missing.clone()))),
         }
     }
 }

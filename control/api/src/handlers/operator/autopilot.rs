@@ -10,37 +10,34 @@ use callboard_proto::text::Text;
 use callboard_registry::{AutopilotCommand, AutopilotRow, AutopilotSettings, Command, CommercialSettings, Outcome};
 use http::StatusCode;
 
-use crate::input::index;
-use crate::reply::{Failure, Response, json};
-use crate::request::{BODY_MAX, Call};
-use crate::route::{Route, get, put};
-use crate::route_schema::*;
-use crate::timestamp::rfc3339;
+use crate::guard::input::index;
+use crate::request::call::{BODY_MAX, Call};
+use crate::response::reply::{Failure, Response, json};
+use crate::response::timestamp::rfc3339;
+use crate::route::schema::*;
+use crate::route::{Right, Route, get, put};
 
 pub(crate) const ROUTES: &[Route] = &[
-    Route {
-        path: "/v1/operator/autopilot/configuration",
-        operations: &[
-            get("Read the autopilot configuration", |call| Box::pin(configuration(call)))
-                .with(&[MODES])
-                .returns(schema_of::<AutopilotConfig>()),
-            put("Replace the autopilot configuration", |call| Box::pin(configure(call)))
-                .with(&[CAS])
-                .accepts(schema_of::<AutopilotConfig>())
-                .returns(schema_of::<bool>()),
-        ],
-    },
-    Route {
-        path: "/v1/operator/autopilot/health",
-        operations: &[get("Show the health of each server", |call| Box::pin(health(call)))
-            .returns(schema_of::<AutopilotHealth>())
-            .also(&["429"])],
-    },
-    Route {
-        path: "/v1/operator/autopilot/state",
-        operations: &[get("Show the autopilot state of the servers", |call| Box::pin(state(call)))
-            .returns(schema_of::<AutopilotState>())],
-    },
+    get("/v1/operator/autopilot/configuration", "Read the autopilot configuration", |call| {
+        Box::pin(configuration(call))
+    })
+    .with(&[MODES])
+    .returns(schema_of::<AutopilotConfig>())
+    .needs(Right::Global(Resource::Operator, Level::Read)),
+    put("/v1/operator/autopilot/configuration", "Replace the autopilot configuration", |call| {
+        Box::pin(configure(call))
+    })
+    .with(&[CAS])
+    .accepts(schema_of::<AutopilotConfig>())
+    .returns(schema_of::<bool>())
+    .needs(Right::Global(Resource::Operator, Level::Write)),
+    get("/v1/operator/autopilot/health", "Show the health of each server", |call| Box::pin(health(call)))
+        .returns(schema_of::<AutopilotHealth>())
+        .also(&["429"])
+        .needs(Right::Global(Resource::Operator, Level::Read)),
+    get("/v1/operator/autopilot/state", "Show the autopilot state of the servers", |call| Box::pin(state(call)))
+        .returns(schema_of::<AutopilotState>())
+        .needs(Right::Global(Resource::Operator, Level::Read)),
 ];
 
 fn show(row: &AutopilotRow) -> AutopilotConfig {
@@ -80,14 +77,12 @@ fn settings(config: AutopilotConfig) -> Result<AutopilotSettings, Failure> {
 
 async fn configuration(call: &Call<'_>) -> Result<Response, Failure> {
     let options = call.read_options()?;
-    call.permit(Resource::Operator, "", Level::Read)?;
     // After this, the local state is as recent as the caller asks.
-    call.api.cluster.query_within(options.consistency, options.max_stale).await?;
+    call.view(&options).await?;
     Ok(json(&show(&call.api.cluster.autopilot(Consistency::Stale).await?), call.pretty()))
 }
 
 async fn configure(call: &mut Call<'_>) -> Result<Response, Failure> {
-    call.permit(Resource::Operator, "", Level::Write)?;
     let cas: Option<Index> = call.params.get("cas").map(|text| index("cas", text)).transpose()?;
     let body = call.body(BODY_MAX).await?;
     let settings = settings(call.decode(&body)?)?;
@@ -99,7 +94,6 @@ async fn configure(call: &mut Call<'_>) -> Result<Response, Failure> {
 /// The health of the servers, as the leader sees it.
 async fn servers(call: &Call<'_>) -> Result<callboard_cluster::Health, Failure> {
     call.read_options()?;
-    call.permit(Resource::Operator, "", Level::Read)?;
     Ok(call.api.cluster.health().await?)
 }
 

@@ -7,35 +7,37 @@ use callboard_proto::acl::{Level, Resource};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::reply::{self, Failure, Response};
-use crate::request::{BODY_MAX, Call};
-use crate::route::{Route, delete, get, post, put};
-use crate::route_schema::*;
+use crate::request::call::{BODY_MAX, Call};
+use crate::response::reply::{self, Failure, Response};
+use crate::route::schema::*;
+use crate::route::{Right, Route, delete, get, post, put};
 
-pub(crate) const ROUTES: &[Route] = &[Route {
-    path: "/v1/operator/keyring",
-    operations: &[
-        get("List the gossip keys and how many members have each", |call| Box::pin(list_keys(call)))
-            .with(&[KEYRING])
-            .local()
-            .returns(schema_of::<Vec<BTreeMap<String, Value>>>()),
-        post("Install a key", |call| Box::pin(change_key(call, KeyOperation::Install)))
-            .with(&[KEYRING])
-            .accepts(Body::Object(KEY))
-            .local()
-            .returns(Body::Empty),
-        put("Use an installed key for encryption", |call| Box::pin(change_key(call, KeyOperation::Use)))
-            .with(&[KEYRING])
-            .accepts(Body::Object(KEY))
-            .local()
-            .returns(Body::Empty),
-        delete("Remove a key", |call| Box::pin(change_key(call, KeyOperation::Remove)))
-            .with(&[KEYRING])
-            .accepts(Body::Object(KEY))
-            .local()
-            .returns(Body::Empty),
-    ],
-}];
+pub(crate) const ROUTES: &[Route] = &[
+    get("/v1/operator/keyring", "List the gossip keys and how many members have each", |call| {
+        Box::pin(list_keys(call))
+    })
+    .with(&[KEYRING])
+    .local()
+    .returns(schema_of::<Vec<BTreeMap<String, Value>>>())
+    .needs(Right::Global(Resource::Keyring, Level::Read)),
+    post("/v1/operator/keyring", "Install a key", |call| Box::pin(change_key(call, KeyOperation::Install)))
+        .with(&[KEYRING])
+        .accepts(Body::Object(KEY))
+        .local()
+        .needs(Right::Global(Resource::Keyring, Level::Write)),
+    put("/v1/operator/keyring", "Use an installed key for encryption", |call| {
+        Box::pin(change_key(call, KeyOperation::Use))
+    })
+    .with(&[KEYRING])
+    .accepts(Body::Object(KEY))
+    .local()
+    .needs(Right::Global(Resource::Keyring, Level::Write)),
+    delete("/v1/operator/keyring", "Remove a key", |call| Box::pin(change_key(call, KeyOperation::Remove)))
+        .with(&[KEYRING])
+        .accepts(Body::Object(KEY))
+        .local()
+        .needs(Right::Global(Resource::Keyring, Level::Write)),
+];
 
 const KEY: &[Member] = &[("Key", Kind::Text)];
 
@@ -58,7 +60,6 @@ fn check_relay(call: &Call<'_>) -> Result<(), Failure> {
 }
 
 async fn list_keys(call: &Call<'_>) -> Result<Response, Failure> {
-    call.permit(Resource::Keyring, "", Level::Read)?;
     check_relay(call)?;
     let only_here = call.params.get("local-only").is_some_and(|value| value.is_empty() || value == "true");
     let report = call.api.cluster.gossip().keys(KeyOperation::List, "", only_here).await;
@@ -78,13 +79,13 @@ async fn list_keys(call: &Call<'_>) -> Result<Response, Failure> {
 }
 
 async fn change_key(call: &mut Call<'_>, operation: KeyOperation) -> Result<Response, Failure> {
-    call.permit(Resource::Keyring, "", Level::Write)?;
     check_relay(call)?;
     let body = call.body(BODY_MAX).await?;
     let request: KeyBody = call.decode(&body)?;
     let report = call.api.cluster.gossip().keys(operation, &request.key, false).await;
     if let Some((member, reason)) = report.failures.iter().next() {
-        let (failed, members) = (report.failures.len(), report.members);
+        let failed = report.failures.len();
+        let members = report.members;
         return Err(Failure::Refused(format!("{failed}/{members} nodes reported failure: {member}: {reason}")));
     }
     Ok(reply::empty())

@@ -6,33 +6,30 @@ use std::time::Duration;
 use callboard_proto::acl::{Level, Resource};
 use serde_json::{Value, json};
 
-use crate::reply::{self, Failure, Response};
-use crate::request::Call;
-use crate::route::{Route, delete, get, post};
-use crate::route_schema::*;
+use crate::request::call::Call;
+use crate::response::reply::{self, Failure, Response};
+use crate::route::schema::*;
+use crate::route::{Mark, Right, Route, delete, get, post};
 
 /// How long the leader may take; without its response, this node shows what it knows.
 const LEADER_RESPONSE_MAX: Duration = Duration::from_secs(1);
 
 pub(crate) const ROUTES: &[Route] = &[
-    Route {
-        path: "/v1/operator/raft/configuration",
-        operations: &[get("List the servers of the Raft cluster", |call| Box::pin(configuration(call)))
-            .returns(schema_of::<BTreeMap<String, Value>>())],
-    },
-    Route {
-        path: "/v1/operator/raft/peer",
-        operations: &[delete("Remove a server from the Raft cluster", |call| Box::pin(remove_peer(call)))
-            .with(&[PEER])
-            .returns(Body::Empty)],
-    },
-    Route {
-        path: "/v1/operator/raft/transfer-leader",
-        operations: &[post("Transfer leadership to another server", |call| Box::pin(transfer(call)))
-            .with(&[HEIR])
-            .accepts(Body::Empty)
-            .returns(schema_of::<BTreeMap<String, Value>>())],
-    },
+    get("/v1/operator/raft/configuration", "List the servers of the Raft cluster", |call| {
+        Box::pin(configuration(call))
+    })
+    .returns(schema_of::<BTreeMap<String, Value>>())
+    .marked(Mark::Leaderless)
+    .needs(Right::Global(Resource::Operator, Level::Read)),
+    delete("/v1/operator/raft/peer", "Remove a server from the Raft cluster", |call| Box::pin(remove_peer(call)))
+        .with(&[PEER])
+        .marked(Mark::Leaderless)
+        .needs(Right::Global(Resource::Operator, Level::Write)),
+    post("/v1/operator/raft/transfer-leader", "Transfer leadership to another server", |call| Box::pin(transfer(call)))
+        .with(&[HEIR])
+        .returns(schema_of::<BTreeMap<String, Value>>())
+        .marked(Mark::Leaderless)
+        .needs(Right::Global(Resource::Operator, Level::Write)),
 ];
 
 /// Finds a server by id or address.
@@ -44,7 +41,6 @@ fn server(call: &Call<'_>, what: &str, fits: impl Fn(&str, &str) -> bool) -> Res
 }
 
 async fn configuration(call: &Call<'_>) -> Result<Response, Failure> {
-    call.permit(Resource::Operator, "", Level::Read)?;
     // Only the leader knows how much of the log each server has.
     let cluster = &call.api.cluster;
     let servers = match tokio::time::timeout(LEADER_RESPONSE_MAX, cluster.health()).await {
@@ -64,7 +60,6 @@ async fn configuration(call: &Call<'_>) -> Result<Response, Failure> {
 }
 
 async fn remove_peer(call: &Call<'_>) -> Result<Response, Failure> {
-    call.permit(Resource::Operator, "", Level::Write)?;
     let id = match (call.params.filled("id"), call.params.filled("address")) {
         (None, None) => {
             return Err(Failure::BadRequest(
@@ -82,7 +77,6 @@ async fn remove_peer(call: &Call<'_>) -> Result<Response, Failure> {
 }
 
 async fn transfer(call: &Call<'_>) -> Result<Response, Failure> {
-    call.permit(Resource::Operator, "", Level::Write)?;
     let heir = match call.params.filled("id") {
         None => None,
         Some(id) => Some(server(call, &format!("id {id:?}"), |known, _| known.eq_ignore_ascii_case(id))?),

@@ -1,0 +1,225 @@
+//! Reads of a service in another datacenter, or in all.
+//!
+//! Blocking, stale and cached reads come from the copy. Others are forwarded, so that a caller reads its own writes, and get
+//! the copy if that fails or is late. `?consistent` never gets it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use callboard_cluster::View;
+use callboard_cluster::acl::Secret;
+use callboard_node::copies::{ALL, CopyView, HEARTBEAT, ServiceCopy};
+use callboard_proto::Index;
+use callboard_proto::api::query::{Consistency, ReadOptions};
+use callboard_registry::Topic;
+use futures_util::StreamExt as _;
+use futures_util::future::join_all;
+use futures_util::stream::FuturesUnordered;
+use http::HeaderValue;
+use tokio::time::{Instant, timeout};
+
+use crate::placement::forward::to_datacenter;
+use crate::placement::server_read::age_max;
+use crate::query::Answer;
+use crate::query::Query;
+use crate::read::blocking::{encode, prepare};
+use crate::read::headers::{stamp, stamp_cache};
+use crate::read::row_filter::service_name;
+use crate::read::wait::Wait;
+use crate::request::call::Call;
+use crate::response::cache::{AnswerAge, SharedAnswer};
+use crate::response::reply::{self, Failure, Response};
+use crate::route::{Handler, Route};
+
+/// The header that lists the datacenters which a response for all of them lacks.
+const MISSING: &str = "x-callboard-missing-datacenters";
+/// How long after its last response a link counts as responsive.
+const RESPONSIVE: Duration = Duration::from_millis(1500);
+
+/// One request.
+struct Read {
+    options: ReadOptions,
+    age_max: Option<Duration>,
+    token: Secret,
+    /// The query for this datacenter, if it is asked too.
+    own: Option<Arc<Query>>,
+    copies: Vec<(Arc<ServiceCopy>, Arc<Query>)>,
+}
+
+/// The state of each datacenter that can be shown.
+type Parts = Vec<(CopyView, Arc<Query>)>;
+
+pub(crate) async fn read(
+    call: &mut Call<'_>,
+    route: &Route,
+    datacenter: &str,
+    target: &str,
+) -> Result<Response, Failure> {
+    let Handler::Query(build) = route.handler else { return to_datacenter(call, route, datacenter, target).await };
+    let api = call.api;
+    let options = call.read_options()?;
+    let service = service_name(call.argument("Missing service name")?)?;
+    let token = api.acl.token_of(call.token.as_ref());
+    let mut read = Read { age_max: age_max(call, &options)?, options, token, own: None, copies: Vec::new() };
+    let names = if datacenter == ALL { api.copies.datacenters() } else { vec![datacenter.to_owned()] };
+    for name in &names {
+        call.copy_of = Some(name.as_str().into());
+        let query = Arc::new(prepare(call, &read.options, |options| build(call, options)).await?);
+        read.copies.extend(api.copies.follow_for(name, &service, &read.token).map(|copy| (copy, query)));
+    }
+    if datacenter == ALL {
+        call.copy_of = None;
+        read.own = Some(Arc::new(prepare(call, &read.options, |options| build(call, options)).await?));
+        return read.all(call, names).await;
+    }
+    let ReadOptions { consistency, index, cached, .. } = read.options;
+    if consistency == Consistency::Consistent {
+        return to_datacenter(call, route, datacenter, target).await;
+    }
+    // A copy has neither coordinates nor config entries.
+    let needs_origin = read.options.near.is_some() || call.params.has("merge-central-config");
+    let prefers_copy = !needs_origin && (index.is_some() || cached || consistency == Consistency::Stale);
+    if prefers_copy {
+        read.settle(call).await;
+    }
+    let link = api.links.status(datacenter).filter(|link| link.connected.is_some() && link.leaderless.is_none());
+    let is_responsive = link.and_then(|link| link.last_contact).is_some_and(|time| time < RESPONSIVE);
+    if !prefers_copy && is_responsive && !read.parts(call)?.is_empty() {
+        let patience = if index.is_some() { Duration::MAX } else { api.copies.patience(datacenter) };
+        match timeout(patience, to_datacenter(call, route, datacenter, target)).await {
+            Ok(Ok(response)) if !response.status().is_server_error() => return Ok(response),
+            _ => read.options.wait = Some(Duration::from_millis(1)),
+        }
+    }
+    let (mut parts, index) = read.wait(call).await?;
+    match parts.first_mut() {
+        Some((view, _)) => view.is_live &= prefers_copy,
+        None => return to_datacenter(call, route, datacenter, target).await,
+    }
+    Ok(read.answer(call, &parts, index))
+}
+
+impl Read {
+    async fn all(&self, call: &Call<'_>, mut others: Vec<String>) -> Result<Response, Failure> {
+        if self.options.consistency == Consistency::Consistent {
+            return Err(Failure::BadRequest(format!("dc={ALL} reads copies, so it cannot be consistent")));
+        }
+        call.view(&self.options).await?;
+        self.settle(call).await;
+        let (parts, index) = self.wait(call).await?;
+        let mut response = self.answer(call, &parts, index);
+        others.retain(|name| parts.iter().all(|(view, _)| view.datacenter != *name));
+        if let Some(names) = HeaderValue::from_str(&others.join(",")).ok().filter(|names| !names.is_empty()) {
+            response.headers_mut().insert(MISSING, names);
+        }
+        Ok(response)
+    }
+
+    async fn settle(&self, call: &Call<'_>) {
+        // A blocked read that is forwarded instead would occupy the link for minutes.
+        let patience = |name| if self.options.index.is_some() { HEARTBEAT } else { call.api.copies.patience(name) };
+        join_all(self.copies.iter().map(|(copy, _)| copy.settled(patience(&copy.datacenter)))).await;
+    }
+
+    fn parts(&self, call: &Call<'_>) -> Result<Parts, Failure> {
+        let mut parts = Parts::new();
+        if let Some(query) = &self.own {
+            let registry = call.api.cluster.registry();
+            let datacenter = call.api.datacenter().to_string();
+            let access = call.access_in(&registry)?;
+            let version = registry.restore_generation();
+            let is_live = !call.api.cluster.is_cut_off();
+            parts.push((
+                CopyView { datacenter, registry, version, access, is_live, age: Duration::ZERO },
+                query.clone(),
+            ));
+        }
+        let views = self
+            .copies
+            .iter()
+            .filter_map(|(copy, query)| Some((call.api.copies.view(copy, &self.token)?, query.clone())));
+        parts.extend(views.filter(|(view, _)| self.age_max.is_none_or(|max| view.age <= max)));
+        Ok(parts)
+    }
+
+    /// Returns the parts and the sum of their indexes. A blocking read waits for a higher one, or until a link fails or
+    /// returns.
+    async fn wait(&self, call: &Call<'_>) -> Result<(Parts, Index), Failure> {
+        let api = call.api;
+        let topics: Vec<Topic> =
+            self.own.iter().flat_map(|query| query.topics.clone()).chain(Topic::PERMISSIONS).collect();
+        let mut local = api.cluster.hub().subscribe(&topics);
+        let mut remote: Vec<_> = self.copies.iter().map(|(copy, _)| copy.subscribe()).collect();
+        let begun = Instant::now();
+        let seen = self.options.index.unwrap_or_default();
+        let wait = Wait::begin(api, self.options.wait);
+        let catching_up = wait.at_most(2 * HEARTBEAT);
+        let mut were_live = None;
+        let mut is_over = false;
+        loop {
+            let parts = self.parts(call)?;
+            let index = Index(parts.iter().map(|(view, query)| query.index(&view.registry).on_wire().0).sum());
+            let live = parts.iter().filter(|(view, _)| view.is_live).count();
+            if index > seen || parts.is_empty() {
+                return Ok((parts, index));
+            }
+            // A copy may lag a forwarded response. If it does not catch up, the origin's index has gone back.
+            let is_behind = index < seen && live > 0;
+            let has_gone_back = is_over && is_behind && begun.elapsed() > HEARTBEAT;
+            let has_link_changed = *were_live.get_or_insert(live) != live;
+            if is_over || has_link_changed {
+                return Ok((parts, if has_gone_back { index } else { seen }));
+            }
+            drop(parts);
+            let mut changes: FuturesUnordered<_> =
+                remote.iter_mut().map(tokio::sync::watch::Receiver::changed).collect();
+            let change = async {
+                tokio::select! {
+                    () = local.changed() => {}
+                    Some(_) = changes.next() => {}
+                }
+            };
+            let wait = if is_behind { &catching_up } else { &wait };
+            is_over = !wait.until(change).await;
+        }
+    }
+
+    fn answer(&self, call: &Call<'_>, parts: &Parts, index: Index) -> Response {
+        let answers: Vec<SharedAnswer> = parts.iter().map(|(view, query)| rows(call, view, query)).collect();
+        let body = match &*answers {
+            [only] => only.body.clone(),
+            _ => {
+                let lists =
+                    answers.iter().filter_map(|answer| answer.body.trim_ascii().strip_prefix(b"[")?.strip_suffix(b"]"));
+                let lists: Vec<&[u8]> = lists.filter(|rows| !rows.is_empty()).collect();
+                [b"[", &*lists.join(&b','), b"]"].concat().into()
+            }
+        };
+        let mut response = reply::json_bytes(body);
+        let known_leader = parts.iter().all(|(view, _)| view.is_live);
+        let last_contact = parts.iter().map(|(view, _)| view.age).max().unwrap_or_default();
+        stamp(
+            &mut response,
+            index,
+            &View { registry: call.api.cluster.registry(), known_leader, last_contact },
+            &self.options,
+        );
+        if self.options.cached {
+            stamp_cache(&mut response, call);
+            if !known_leader {
+                response.headers_mut().insert(http::header::AGE, last_contact.as_secs().into());
+            }
+        }
+        if answers.iter().any(|answer| answer.left_out) {
+            reply::mark_filtered(&mut response);
+        }
+        response
+    }
+}
+
+fn rows(call: &Call<'_>, view: &CopyView, query: &Query) -> SharedAnswer {
+    let age = AnswerAge { restore_generation: view.version, index: query.index(&view.registry) };
+    let (answer, left_out) = encode(call, query, &view.datacenter, age, &view.registry, &view.access);
+    SharedAnswer { body: if let Answer::Json(body) = answer { body } else { Bytes::from_static(b"[]") }, left_out }
+}

@@ -1,0 +1,152 @@
+//! Chooses who responds to a request, from the declaration of its route and the role of this node. Pure.
+
+use callboard_cluster::Role;
+
+use crate::request::call::FromLink;
+use crate::route::{Host, Mark, Place, Route};
+
+/// What the choice needs to know of this node.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Standing {
+    pub(crate) role: Role,
+    pub(crate) is_leader: bool,
+    /// Whether the leader has access control.
+    pub(crate) is_guarded: bool,
+}
+
+/// What a request is about.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum About {
+    /// This datacenter or this node.
+    Own,
+    /// Another node, by `?node=`.
+    OtherNode,
+    /// The servers of all datacenters, by `?wan`.
+    Wan,
+    OtherDatacenter,
+    /// Global entries, while this datacenter is a secondary.
+    Global,
+}
+
+/// Who responds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Destination {
+    Here,
+    /// Any server of this datacenter.
+    Server,
+    Leader,
+    /// This server's copy of a service in another datacenter.
+    Copy,
+    /// The named datacenter.
+    Datacenter,
+    Primary,
+    /// Nobody: a request crosses one link, and only a global write crosses a second.
+    Nowhere,
+}
+
+pub(crate) fn destination(route: &Route, node: Standing, about: About, link: Option<FromLink>) -> Destination {
+    let is_server = node.role == Role::Server;
+    let has_registry = node.role != Role::ClientAgent;
+    let is_plain_read = !route.writes() && !route.is(Mark::Archive);
+    let upstream = if is_plain_read && !has_registry { Destination::Server } else { Destination::Leader };
+    let here_if = |can: bool| if can { Destination::Here } else { upstream };
+    match about {
+        _ if route.place == Place::Local && link.is_some() => Destination::Nowhere,
+        About::OtherDatacenter if link.is_some() => Destination::Nowhere,
+        About::OtherDatacenter if !is_server => upstream,
+        About::OtherDatacenter if route.is(Mark::Copied) => Destination::Copy,
+        About::OtherDatacenter => Destination::Datacenter,
+        About::Global if link == Some(FromLink::ForPrimary) => Destination::Nowhere,
+        About::Global if !is_server => Destination::Leader,
+        About::Global => Destination::Primary,
+        About::Own | About::OtherNode | About::Wan => match route.host {
+            Host::Any => Destination::Here,
+            Host::Agent => here_if(has_registry || about != About::OtherNode),
+            Host::Member => here_if(is_server || about != About::Wan),
+            Host::Reader => here_if(has_registry),
+            Host::Writer if is_server || (has_registry && !node.is_guarded) => Destination::Here,
+            Host::Writer => Destination::Leader,
+            Host::Server => here_if(is_server),
+            Host::Leader => here_if(node.is_leader),
+        },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::serve::route_table;
+
+    /// Who responds at the leader, a follower, a read replica without and with access control, and a client agent: `H` is
+    /// that node, `L` the leader, `S` any server. The first line whose path begins that of a route applies.
+    const EXPECTED: [(&str, &str, &str); 18] = [
+        // The path, reads, writes.
+        ("/v1/agent/connect/", "HHHLL", "HHHLL"),
+        ("/v1/agent/", "HHHHH", "HHHHH"),
+        ("/v1/catalog/datacenters", "HHLLS", ""),
+        ("/v1/connect/ca/", "HHHLL", "HHHLL"),
+        ("/v1/connect/intentions/check", "HHHLL", ""),
+        ("/v1/coordinate/datacenters", "HHLLS", ""),
+        ("/v1/discovery-chain/", "HHHLL", "HHHLL"),
+        ("/v1/event/", "HHHHH", "HHHHH"),
+        ("/v1/openapi.json", "HHHHH", ""),
+        ("/v1/operator/datacenters", "HHLLS", "HHLLL"),
+        ("/v1/operator/snapshots", "HLLLS", ""),
+        ("/v1/release/", "HLLLS", "HLLLL"),
+        ("/v1/snapshot", "HHHHL", "HHLLL"),
+        ("/v1/status/", "HHHHH", ""),
+        ("/v1/traffic", "HLLLS", "HLLLL"),
+        ("/v1/", "HHHHS", "HHHLL"),
+        ("/metrics", "HHHHH", ""),
+        ("/ui/", "HHHHH", ""),
+    ];
+
+    fn by_role(route: &Route, about: About, link: Option<FromLink>) -> String {
+        let nodes = [
+            (Role::Server, true, true),
+            (Role::Server, false, true),
+            (Role::ReadReplica, false, false),
+            (Role::ReadReplica, false, true),
+            (Role::ClientAgent, false, false),
+        ];
+        let chosen = nodes.map(|(role, is_leader, is_guarded)| {
+            destination(route, Standing { role, is_leader, is_guarded }, about, link)
+        });
+        chosen.iter().map(|one| format!("{one:?}").remove(0)).collect()
+    }
+
+    #[test]
+    fn every_route_has_its_destination_at_every_role() {
+        for route in route_table::all() {
+            let name = format!("{} {}", route.method, route.template);
+            let (_, reads, writes) = EXPECTED.iter().find(|(path, ..)| route.template.starts_with(path)).unwrap();
+            assert_eq!(by_role(route, About::Own, None), if route.writes() { *writes } else { *reads }, "{name}");
+            let is_about_node = !route.template.starts_with("/v1/")
+                || ["/v1/agent/", "/v1/status/"].iter().any(|path| route.template.starts_with(path));
+            assert_eq!(route.is(Mark::Unlimited), is_about_node, "{name}");
+            if route.place == Place::Local {
+                assert_eq!(by_role(route, About::Own, Some(FromLink::Named)), "NNNNN", "{name}");
+                continue;
+            }
+            let abroad = match route.path() {
+                "/v1/health/service/" | "/v1/health/connect/" | "/v1/catalog/service/" | "/v1/catalog/connect/" => {
+                    "CCLLS"
+                }
+                path if route.writes() || path == "/v1/snapshot" => "DDLLL",
+                _ => "DDLLS",
+            };
+            assert_eq!(by_role(route, About::OtherDatacenter, None), abroad, "{name}");
+            assert_eq!(by_role(route, About::OtherDatacenter, Some(FromLink::Named)), "NNNNN", "{name}");
+            assert_eq!(by_role(route, About::Global, Some(FromLink::Named)), "PPLLL", "{name}");
+            assert_eq!(by_role(route, About::Global, Some(FromLink::ForPrimary)), "NNNNN", "{name}");
+        }
+    }
+
+    #[test]
+    fn an_agent_passes_on_what_it_does_not_know() {
+        let route = |path| &route_table::find(path).unwrap().0.routes[0];
+        assert_eq!(by_role(route("/v1/agent/members"), About::Wan, None), "HHLLS");
+        assert_eq!(by_role(route("/v1/agent/services"), About::OtherNode, None), "HHHHS");
+        assert_eq!(by_role(route("/v1/agent/service/register"), About::OtherNode, None), "HHHHL");
+    }
+}

@@ -1,0 +1,169 @@
+//! Passes a request to the leader or to another datacenter, with the caller's token. The receiver checks the permissions.
+
+use std::time::Duration;
+
+use callboard_cluster::Error;
+use callboard_cluster::links::{LinkBody, LinkError, whole_body};
+use callboard_proto::api::meta::TOKEN;
+use callboard_proto::api::query::Consistency;
+use futures_util::{StreamExt as _, stream};
+use http::header::{ACCEPT, CACHE_CONTROL, CONNECTION, CONTENT_LENGTH, DATE, TRANSFER_ENCODING, USER_AGENT};
+use http::{HeaderMap, HeaderValue, Request, StatusCode};
+use http_body_util::BodyExt as _;
+use tokio::time::timeout;
+
+use crate::api::Api;
+use crate::request::call::{Call, GO_CLIENT};
+use crate::request::transfer;
+use crate::response::body::ResponseBody;
+use crate::response::reply::{self, Failure, Response};
+use crate::route::{Host, Mark, Route};
+
+/// The header with the node whose client sent the request.
+pub(crate) const ASKED_NODE: &str = "x-callboard-asked-node";
+/// The header that marks a global write, and that of its response with the index which replication has to reach.
+pub(crate) const FOR_PRIMARY: &str = "x-callboard-for-primary";
+pub(crate) const GLOBAL_INDEX: &str = "x-callboard-global-index";
+/// The beginning of a target at the port between nodes.
+pub(crate) const BETWEEN_NODES: &str = "/internal/http";
+/// The largest forwarded body except an archive, in bytes: the largest accepted limit for a value.
+const BODY_MAX: usize = 2 * 1024 * 1024;
+/// How long the leader may take to respond from its memory; after that the next traffic summary is nearly due.
+const LEADER_WAIT: Duration = Duration::from_secs(4);
+/// How long a forwarded restore may take.
+const RESTORE_TIME_MAX: Duration = Duration::from_secs(3600);
+/// For how long a datacenter without a leader is expected to elect one. Afterwards its requests fail at once.
+const ELECTION: Duration = Duration::from_secs(2);
+
+/// The head of a request that is passed on. `target` is its path and query.
+pub(crate) fn head(call: &Call<'_>, route: &Route, target: &str) -> Result<Request<()>, Failure> {
+    let mut head = Request::builder()
+        .method(route.method)
+        .uri(target)
+        .header(TOKEN, call.api.acl.token_of(call.token.as_ref()).reveal().as_bytes())
+        .header(ASKED_NODE, call.asked_node().as_str().as_bytes())
+        .header(ACCEPT, if call.accept_text { "text/plain" } else { "*/*" })
+        .header(USER_AGENT, if call.is_go_client { GO_CLIENT } else { "" });
+    if let Some(asked) = &call.cache_control {
+        head = head.header(CACHE_CONTROL, asked.clone());
+    }
+    if let Some(from) = call.from.filter(|_| !route.writes()) {
+        head = head.header("x-forwarded-for", from.to_string());
+    }
+    head.body(()).map_err(|error| Failure::BadRequest(format!("the request cannot be forwarded: {error}")))
+}
+
+pub(crate) async fn to_leader(call: &mut Call<'_>, route: &Route, target: &str) -> Result<Response, Failure> {
+    let head = head(call, route, &format!("{BETWEEN_NODES}{target}"))?;
+    let patience = if route.host == Host::Leader { LEADER_WAIT } else { Duration::MAX };
+    let response = timeout(patience, send(call, route, None, head)).await.unwrap_or(Err(Error::NoLeader.into()));
+    match (response, route.fallback) {
+        (Err(Failure::Cluster(_)), Some(fallback)) => Ok(fallback(call)),
+        (response, _) => response,
+    }
+}
+
+pub(crate) async fn to_datacenter(
+    call: &mut Call<'_>,
+    route: &Route,
+    datacenter: &str,
+    target: &str,
+) -> Result<Response, Failure> {
+    let head = head(call, route, target)?;
+    send(call, route, Some(datacenter), head).await
+}
+
+/// Has the primary make a global write, and waits until this server shows it.
+pub(crate) async fn to_primary(call: &mut Call<'_>, route: &Route, target: &str) -> Result<Response, Failure> {
+    let api = call.api;
+    let primary = api.links.primary();
+    if call.params.filled("cas").is_some_and(|index| index != "0") {
+        let text = format!("each datacenter has its own indexes; for cas, read and write with dc={primary}");
+        return Err(Failure::BadRequest(text));
+    }
+    if api.cluster.registry().primary().is_none() {
+        // Otherwise the write would succeed without any effect here.
+        api.replication.check().await.map_err(Failure::Refused)?;
+    }
+    let mut head = head(call, route, target)?;
+    head.headers_mut().insert(FOR_PRIMARY, HeaderValue::from_static("1"));
+    let mut response = send(call, route, Some(&primary), head).await?;
+    let index = response.headers_mut().remove(GLOBAL_INDEX).and_then(|index| index.to_str().ok()?.parse().ok());
+    if let Some(index) = index.filter(|_| response.status().is_success()) {
+        api.replication.caught_up(index).await;
+    }
+    Ok(response)
+}
+
+/// Sends a request once: over the link to a datacenter, or else to the leader.
+async fn send(call: &mut Call<'_>, route: &Route, link: Option<&str>, head: Request<()>) -> Result<Response, Failure> {
+    let api = call.api;
+    if let Some(datacenter) = link {
+        check_link(call, route, datacenter)?;
+    }
+    let mut response = if route.is(Mark::Archive) {
+        let sent = transfer::upload(call.body.as_mut(), |mut pieces| {
+            let body = ResponseBody::download(stream::poll_fn(move |context| pieces.poll_recv(context)).map(Ok));
+            send_archive(api, link, head.map(|()| body.boxed_unsync()))
+        });
+        Box::pin(sent).await?
+    } else {
+        let body = call.body(BODY_MAX).await?;
+        let request = head.map(|()| body);
+        match link {
+            Some(name) => over_link(api, api.links.fetch(name, request.map(whole_body)), ResponseBody::Whole).await?,
+            None => ending_wait(call, api.cluster.ask_leader_over_http(request)).await?.map(ResponseBody::Whole),
+        }
+    };
+    without_connection_headers(response.headers_mut());
+    Ok(response)
+}
+
+fn check_link(call: &Call<'_>, route: &Route, datacenter: &str) -> Result<(), Failure> {
+    let status = call.api.links.status(datacenter).ok_or(Failure::Datacenter)?;
+    let is_stale = !route.writes() && call.read_options()?.consistency == Consistency::Stale;
+    let lacks_leader = status.connected.is_some() && status.leaderless > Some(ELECTION);
+    if lacks_leader && !is_stale && !route.is(Mark::Leaderless) {
+        return Err(Failure::Refused("rpc error making call: No cluster leader".to_owned()));
+    }
+    Ok(())
+}
+
+async fn send_archive(api: &Api, link: Option<&str>, request: Request<LinkBody>) -> Result<Response, Failure> {
+    if let Some(datacenter) = link {
+        return over_link(api, api.links.send(datacenter, request), transfer::forwarded).await;
+    }
+    let patience = if request.method().is_safe() { transfer::IDLE_MAX } else { RESTORE_TIME_MAX };
+    let late = |_| Failure::Refused(format!("the server did not respond within {patience:?}"));
+    Ok(timeout(patience, api.cluster.stream_over_http(request)).await.map_err(late)??.map(transfer::forwarded))
+}
+
+async fn over_link<B>(
+    api: &Api,
+    exchange: impl Future<Output = Result<http::Response<B>, LinkError>>,
+    body: fn(B) -> ResponseBody,
+) -> Result<Response, Failure> {
+    match api.stop.run_until_cancelled(exchange).await.ok_or(Error::Stopping)? {
+        Ok(response) => Ok(response.map(body)),
+        Err(error @ LinkError::Busy) => Ok(reply::text(StatusCode::TOO_MANY_REQUESTS, error.to_string())),
+        Err(error) => Err(Failure::Refused(error.to_string())),
+    }
+}
+
+/// Awaits the response of another node. For a blocking query, the wait ends when this node stops.
+pub(crate) async fn ending_wait<T>(
+    call: &Call<'_>,
+    response: impl Future<Output = Result<T, Error>>,
+) -> Result<T, Error> {
+    tokio::select! {
+        response = response => response,
+        () = call.api.stop.cancelled(), if call.params.has("index") => Err(Error::Stopping),
+    }
+}
+
+/// Removes the headers that belong to the connection to a server.
+pub(crate) fn without_connection_headers(headers: &mut HeaderMap) {
+    for name in [CONNECTION, CONTENT_LENGTH, DATE, TRANSFER_ENCODING] {
+        headers.remove(name);
+    }
+}

@@ -1,0 +1,8 @@
+//! Chooses the node that responds to a request, and passes the request on.
+
+pub(crate) mod catch_up;
+pub(crate) mod copy_read;
+pub(crate) mod destination;
+pub(crate) mod forward;
+pub(crate) mod server_read;
+pub(crate) mod translate;

@@ -1,0 +1,235 @@
+//! The changes of the response to one query, as lines that all its streams share.
+//!
+//! The first stream that wakes after a change compares the rows with those of the last line and encodes the difference.
+//! The other streams reuse the line. Rows are compared by version, and only the changed ones if the query knows them,
+//! so a change costs little even if the response is long.
+
+use std::collections::{HashMap, VecDeque};
+use std::hash::BuildHasherDefault;
+use std::sync::{Arc, Weak};
+
+use bytes::Bytes;
+use callboard_cluster::acl::Access;
+use callboard_proto::Index;
+use callboard_registry::Registry;
+use parking_lot::Mutex;
+use twox_hash::XxHash3_64;
+
+use crate::query::{Answer, Query};
+use crate::response::cache::{AnswerAge, ResponseCache, SharedAnswer};
+
+/// The maximum number of lines that wait for slow readers, and their size in bytes. A reader that is further behind
+/// gets the whole response.
+const LINES_MAX: usize = 256;
+const BYTES_MAX: usize = 1 << 20;
+
+type ByText<T> = HashMap<Box<str>, T, BuildHasherDefault<XxHash3_64>>;
+
+/// The feeds that have readers, by query and permissions.
+#[derive(Default)]
+pub(crate) struct ChangeFeeds {
+    feeds: Arc<Mutex<ByText<Weak<Feed>>>>,
+}
+
+impl ChangeFeeds {
+    pub(crate) fn get(&self, name: &str) -> Arc<Feed> {
+        let mut feeds = self.feeds.lock();
+        if let Some(feed) = feeds.get(name).and_then(Weak::upgrade) {
+            return feed;
+        }
+        let feed = Arc::new(Feed { name: name.into(), feeds: Arc::downgrade(&self.feeds), shared: Mutex::default() });
+        feeds.insert(name.into(), Arc::downgrade(&feed));
+        feed
+    }
+}
+
+/// The changes of one response.
+pub(crate) struct Feed {
+    name: Box<str>,
+    feeds: Weak<Mutex<ByText<Weak<Feed>>>>,
+    shared: Mutex<Changes>,
+}
+
+impl Drop for Feed {
+    fn drop(&mut self) {
+        let Some(feeds) = self.feeds.upgrade() else { return };
+        let mut feeds = feeds.lock();
+        // A newer feed may already be stored under this key.
+        if feeds.get(&self.name).is_some_and(|feed| feed.strong_count() == 0) {
+            feeds.remove(&self.name);
+        }
+    }
+}
+
+/// How many lines of a feed a reader has; none at first.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Position(Option<u64>);
+
+#[derive(Default)]
+struct Changes {
+    /// The state that the lines lead to.
+    age: Option<AnswerAge>,
+    /// The index of the whole registry when the rows were last known to be current.
+    checked: Index,
+    rows: ByText<Row>,
+    /// Increases with each comparison; rows that were not seen in the last one are gone.
+    round: u64,
+    /// The last response, if the query has no rows.
+    last: Option<Bytes>,
+    lines: VecDeque<Bytes>,
+    /// How many lines were dropped, and the size of the others.
+    dropped: u64,
+    bytes: usize,
+}
+
+struct Row {
+    version: u64,
+    round: u64,
+    /// Whether the response contains the row.
+    is_shown: bool,
+}
+
+impl Feed {
+    pub(crate) fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// Returns the lines after a position and the new position. `registry` returns the present state. Whole responses
+    /// are shared through `answers`, which is bounded: all feeds together would hold the catalog once more, as JSON.
+    pub(crate) fn read(
+        &self,
+        position: Position,
+        registry: impl FnOnce() -> Arc<Registry>,
+        question: &Query,
+        access: &Access,
+        answers: &ResponseCache,
+    ) -> (Vec<Bytes>, Position) {
+        let mut changes = self.shared.lock();
+        // Read within the lock, so that the states follow one another.
+        let registry = registry();
+        let age = AnswerAge { restore_generation: registry.restore_generation(), index: question.index(&registry) };
+        let encoded = if changes.age == Some(age) { None } else { changes.advance(age, &registry, question, access) };
+        changes.checked = registry.index();
+        let whole = || {
+            let body = encoded.or_else(|| changes.last.clone());
+            let body = whole_line(age, &body.unwrap_or_else(|| whole_answer(question, &registry, access)));
+            SharedAnswer { body, left_out: false }
+        };
+        let end = changes.dropped + changes.lines.len() as u64;
+        let due = match position.0.and_then(|read| read.checked_sub(changes.dropped)) {
+            Some(read) => changes.lines.range(read as usize..).cloned().collect(),
+            // A response without rows may have changed without its index since it was shared.
+            None if changes.last.is_some() => vec![whole().body],
+            None => vec![answers.get(&self.name, age, whole).body],
+        };
+        (due, Position(Some(end)))
+    }
+}
+
+impl Changes {
+    /// Adds the line that leads to a state. Returns the whole response if all its rows had to be encoded.
+    fn advance(&mut self, age: AnswerAge, registry: &Registry, question: &Query, access: &Access) -> Option<Bytes> {
+        let follows = self.age.replace(age).is_some_and(|before| before.restore_generation == age.restore_generation);
+        self.round += 1;
+        if !follows {
+            self.rows.clear();
+        }
+        let rows = &mut self.rows;
+        let round = self.round;
+        let mut set = Vec::new();
+        let mut gone = Vec::new();
+        let mut name = Vec::new();
+        let mut compare = |identity: &[&str], version, encode: &dyn Fn() -> Option<Bytes>, is_partial: bool| {
+            name.clear();
+            serde_json::to_writer(&mut name, identity).expect("texts always encode");
+            let identity = std::str::from_utf8(&name).expect("JSON is text");
+            if let Some(row) = rows.get_mut(identity)
+                && row.version == version
+            {
+                row.round = round;
+                return;
+            }
+            let body = encode();
+            let row = Row { version, round, is_shown: body.is_some() };
+            // Drop a removed row at once, instead of waiting for a comparison of all rows, which may never come.
+            let before =
+                if is_partial && !row.is_shown { rows.remove(identity) } else { rows.insert(identity.into(), row) };
+            match body {
+                Some(body) => set.push(body),
+                None if before.is_some_and(|before| before.is_shown) => gone.push(identity.to_owned()),
+                None => {}
+            }
+        };
+        let is_partial = follows
+            && question
+                .rows(registry, access, Some(self.checked), &mut |id, version, row| compare(id, version, row, true));
+        if !is_partial
+            && !question.rows(registry, access, None, &mut |id, version, row| compare(id, version, row, false))
+        {
+            let answer = whole_answer(question, registry, access);
+            if !follows {
+                self.restart();
+            } else if self.last.as_ref() != Some(&answer) {
+                self.push(whole_line(age, &answer));
+            }
+            self.last = Some(answer);
+            return None;
+        }
+        if !is_partial {
+            rows.retain(|identity, row| {
+                if row.round != round && row.is_shown {
+                    gone.push(String::from(&**identity));
+                }
+                row.round == round
+            });
+        }
+        if !follows {
+            self.restart();
+            return Some([&b"["[..], &set.join(&b","[..]), b"]"].concat().into());
+        }
+        if !set.is_empty() || !gone.is_empty() {
+            let mut line = format!("{{\"Index\":{}", age.index.on_wire()).into_bytes();
+            if !set.is_empty() {
+                line.extend_from_slice(b",\"Set\":[");
+                line.extend_from_slice(&set.join(&b","[..]));
+                line.push(b']');
+            }
+            if !gone.is_empty() {
+                line.extend_from_slice(format!(",\"Gone\":[{}]", gone.join(",")).as_bytes());
+            }
+            line.extend_from_slice(b"}\n");
+            self.push(line.into());
+        }
+        None
+    }
+
+    fn push(&mut self, line: Bytes) {
+        self.bytes += line.len();
+        self.lines.push_back(line);
+        while self.lines.len() > LINES_MAX || self.bytes > BYTES_MAX {
+            let Some(line) = self.lines.pop_front() else { break };
+            self.bytes -= line.len();
+            self.dropped += 1;
+        }
+    }
+
+    /// Discards the lines, so that every reader gets the whole response.
+    fn restart(&mut self) {
+        self.dropped += self.lines.len() as u64 + 1;
+        self.lines.clear();
+        self.bytes = 0;
+    }
+}
+
+fn whole_answer(question: &Query, registry: &Registry, access: &Access) -> Bytes {
+    match (question.answer)(registry, access, false) {
+        Answer::Json(body) => body,
+        // Nothing was found, or the response is a text that says so.
+        Answer::Absent | Answer::Ready(_) => Bytes::from_static(b"null"),
+    }
+}
+
+fn whole_line(age: AnswerAge, answer: &[u8]) -> Bytes {
+    let begin = format!("{{\"Index\":{},\"All\":", age.index.on_wire());
+    [begin.as_bytes(), answer, b"}\n"].concat().into()
+}

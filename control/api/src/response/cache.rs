@@ -1,0 +1,131 @@
+//! Encoded responses, shared by all readers of the same query.
+//!
+//! A response depends only on the query, the caller's permissions and the [`AnswerAge`] of the state. So thousands of
+//! readers that wake together need one encoding. The cache is bounded by entries and bytes.
+
+use std::convert::Infallible;
+use std::hash::{BuildHasher as _, Hash, RandomState};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use callboard_proto::Index;
+use parking_lot::Mutex;
+use quick_cache::sync::Cache;
+
+use crate::response::byte_cache::{ByteCache, byte_cache, store};
+
+/// The maximum number of queries in each cache.
+const QUERIES_MAX: usize = 4096;
+/// The maximum size of all responses, in bytes.
+const BYTES_MAX: usize = 64 << 20;
+
+/// The cache.
+pub(crate) struct ResponseCache {
+    responses: ByteCache<String, Arc<Entry>>,
+    hasher: RandomState,
+    /// The hashes of the queries of cached reads.
+    asked: Cache<u64, ()>,
+}
+
+impl Default for ResponseCache {
+    fn default() -> ResponseCache {
+        let responses = byte_cache(QUERIES_MAX, BYTES_MAX);
+        ResponseCache { responses, hasher: RandomState::new(), asked: Cache::new(QUERIES_MAX) }
+    }
+}
+
+/// The latest response to one query. The lock is held while it is encoded, so that it is encoded once.
+#[derive(Default)]
+struct Entry {
+    latest: Mutex<Option<(AnswerAge, SharedAnswer)>>,
+}
+
+/// A response for all callers with the same permissions, which are part of the key.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct SharedAnswer {
+    pub(crate) body: Bytes,
+    /// Whether rows were left out by access control.
+    pub(crate) left_out: bool,
+}
+
+/// The age of a response: the generation of states, which a restore increments, and the index in it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct AnswerAge {
+    pub(crate) restore_generation: u64,
+    pub(crate) index: Index,
+}
+
+impl ResponseCache {
+    /// Returns whether a cached read asked this before, and remembers it.
+    pub(crate) fn was_asked(&self, question: &impl Hash) -> bool {
+        let hash = self.hasher.hash_one(question);
+        let was_asked = self.asked.get(&hash).is_some();
+        if !was_asked {
+            self.asked.insert(hash, ());
+        }
+        was_asked
+    }
+
+    /// Frees all responses.
+    pub(crate) fn clear(&self) {
+        self.responses.clear();
+    }
+
+    /// The response to a query at an age; encodes it if it is not in the cache.
+    pub(crate) fn get(&self, question: &str, age: AnswerAge, encode: impl FnOnce() -> SharedAnswer) -> SharedAnswer {
+        let Ok((entry, _)) = self.responses.get_or_insert_with(question, || Ok::<_, Infallible>(Default::default()));
+        let mut latest = entry.latest.lock();
+        match &*latest {
+            Some((at, body)) if *at == age => return body.clone(),
+            // A reader of an older state must not replace a newer response.
+            Some((at, _)) if *at > age => return encode(),
+            _ => {}
+        }
+        let body = encode();
+        *latest = Some((age, body.clone()));
+        // A huge response counts as half of the cache, so that it is stored: a copy for each reader would take more memory.
+        let size = (question.len() + body.body.len()).min(BYTES_MAX / 2);
+        store(&self.responses, question.to_owned(), entry.clone(), size);
+        body
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_answer_is_encoded_once_per_index() {
+        let answers = ResponseCache::default();
+        let mut encoded = 0;
+        let mut ask = |index: u64| {
+            answers
+                .get("q", AnswerAge { restore_generation: 0, index: Index(index) }, || {
+                    encoded += 1;
+                    SharedAnswer { body: Bytes::from(index.to_string()), left_out: false }
+                })
+                .body
+        };
+        assert_eq!(ask(1), "1");
+        assert_eq!(ask(1), "1");
+        assert_eq!(ask(2), "2");
+        assert_eq!(ask(1), "1");
+        assert_eq!(ask(2), "2");
+        assert_eq!(encoded, 3);
+    }
+
+    #[test]
+    fn entries_and_bytes_are_bounded_and_the_newest_response_is_shared() {
+        let age = AnswerAge { restore_generation: 0, index: Index(1) };
+        for (size, entries_max) in [(10, QUERIES_MAX), (BYTES_MAX / 8, 8), (BYTES_MAX + 1, 2)] {
+            let (cache, body) = (ResponseCache::default(), Bytes::from(vec![0; size]));
+            for query in 0..2 * QUERIES_MAX {
+                cache.get(&query.to_string(), age, || SharedAnswer { body: body.clone(), left_out: false });
+                cache.get(&query.to_string(), age, || panic!("query {query} of {size} bytes is encoded twice"));
+            }
+            assert!(cache.responses.len() <= entries_max, "{size}");
+            cache.clear();
+            assert!(body.is_unique(), "the cache still holds a body");
+        }
+    }
+}

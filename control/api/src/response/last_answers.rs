@@ -1,0 +1,189 @@
+//! On a client agent without a copy of the registry: the last responses to reads that may be old, for the time when no
+//! server responds. When the cache is full, rarely used responses are evicted first.
+//!
+//! The cache never goes back in time. It sees the response to every read, and gives none that a later one contradicts:
+//! by another index for the same rows, or by refusing the token. A response is given only while the facts that support
+//! it are remembered, so an eviction cannot bring back an outdated one.
+
+use std::hash::{BuildHasher as _, RandomState};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use callboard_proto::acl::rows::SecretHash;
+use callboard_proto::api::meta;
+use http::{HeaderMap, StatusCode};
+use parking_lot::Mutex;
+use quick_cache::unsync::Cache;
+
+use crate::response::byte_cache::{ByteCache, byte_cache, store};
+
+/// The maximum size of all responses, in bytes.
+const BYTES_MAX: usize = 16 << 20;
+/// The estimated size of a response besides its path and body, mostly headers, in bytes.
+const HEAD: usize = 1024;
+const ENTRIES_MAX: usize = BYTES_MAX / HEAD;
+
+/// The cache key: everything that a response depends on.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub(crate) struct Question {
+    pub(crate) token: SecretHash,
+    /// The path, with the parameters that say which rows are read.
+    pub(crate) rows: String,
+    /// The parameters that filter, sort or format these rows.
+    pub(crate) form: String,
+}
+
+/// A response of a server.
+#[derive(Debug, Clone)]
+pub(crate) struct LastAnswer {
+    pub(crate) status: StatusCode,
+    pub(crate) headers: HeaderMap,
+    pub(crate) body: Bytes,
+    /// The fingerprint of the token's permissions, if the agent knew them.
+    pub(crate) rights: Option<String>,
+    /// When the request was sent, and when the response was received.
+    pub(crate) asked: Instant,
+    pub(crate) at: Instant,
+}
+
+impl LastAnswer {
+    /// The index of the response; 0 if it has none.
+    pub(crate) fn index(&self) -> u64 {
+        self.number(meta::INDEX)
+    }
+
+    /// The time since the leader last confirmed the state.
+    pub(crate) fn staleness(&self) -> Duration {
+        self.at.elapsed() + Duration::from_millis(self.number(meta::LAST_CONTACT))
+    }
+
+    fn number(&self, header: &str) -> u64 {
+        self.headers.get(header).and_then(|value| value.to_str().ok()?.parse().ok()).unwrap_or(0)
+    }
+}
+
+/// The responses.
+pub(crate) struct LastAnswers {
+    answers: ByteCache<Question, LastAnswer>,
+    facts: Mutex<Facts>,
+    hasher: RandomState,
+}
+
+struct Facts {
+    /// The newest index by the hash of the rows, and when it was received.
+    indexes: Cache<u64, (u64, Instant)>,
+    /// By the hash of a token, and of a token with rows: from when on responses are valid.
+    permitted: Cache<u64, Validity>,
+}
+
+/// Which responses to a token may be given.
+#[derive(Clone, Copy)]
+enum Validity {
+    /// Those received since the first one that is remembered.
+    ReceivedSince(Instant),
+    /// Those requested after a refusal. An earlier request may get its response later.
+    AskedAfter(Instant),
+}
+
+impl Default for LastAnswers {
+    fn default() -> LastAnswers {
+        let facts = Facts { indexes: Cache::new(ENTRIES_MAX), permitted: Cache::new(2 * ENTRIES_MAX) };
+        LastAnswers {
+            answers: byte_cache(ENTRIES_MAX, BYTES_MAX),
+            facts: Mutex::new(facts),
+            hasher: RandomState::new(),
+        }
+    }
+}
+
+impl LastAnswers {
+    /// The last response, unless a later one contradicts it.
+    pub(crate) fn get(&self, question: &Question) -> Option<LastAnswer> {
+        let facts = self.facts.lock();
+        let (answer, _) = self.answers.get(question)?;
+        let is_permitted = |scope: &u64| match facts.permitted.get(scope) {
+            Some(Validity::ReceivedSince(first)) => answer.at >= *first,
+            Some(Validity::AskedAfter(refusal)) => answer.asked > *refusal,
+            None => false,
+        };
+        let (index, _) = facts.indexes.get(&self.hasher.hash_one(&question.rows))?;
+        (answer.index() == *index && self.scopes(question).iter().all(is_permitted)).then_some(answer)
+    }
+
+    /// Records the response to any read. It is kept if the read `may_be_old`, or if it replaces an earlier one.
+    pub(crate) fn record(&self, question: &Question, answer: &LastAnswer, may_be_old: bool) {
+        let mut facts = self.facts.lock();
+        let [token, token_at_rows] = self.scopes(question);
+        if answer.status == StatusCode::FORBIDDEN {
+            let scope = if answer.body.starts_with(b"Permission denied") { token_at_rows } else { token };
+            if let Some(mut validity) = facts.permitted.get_mut(&scope) {
+                *validity = Validity::AskedAfter(answer.at);
+            }
+        }
+        if ![StatusCode::OK, StatusCode::NOT_FOUND].contains(&answer.status) {
+            return;
+        }
+        let rows = self.hasher.hash_one(&question.rows);
+        match facts.indexes.get(&rows) {
+            // Concurrent requests overtook each other. For a later request, a lower index means a restored registry.
+            Some((index, at)) if answer.index() < *index && answer.asked < *at => return,
+            None if !may_be_old => return,
+            _ => {}
+        }
+        facts.indexes.insert(rows, (answer.index(), answer.at));
+        if may_be_old || self.answers.contains_key(question) {
+            for scope in [token, token_at_rows] {
+                if facts.permitted.get(&scope).is_none() {
+                    facts.permitted.insert(scope, Validity::ReceivedSince(answer.at));
+                }
+            }
+            let size = HEAD + question.rows.len() + question.form.len() + answer.body.len();
+            store(&self.answers, question.clone(), answer.clone(), size);
+        }
+    }
+
+    fn scopes(&self, question: &Question) -> [u64; 2] {
+        [None, Some(&question.rows)].map(|rows| self.hasher.hash_one((&question.token, rows)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn question(rows: &str) -> Question {
+        Question { token: SecretHash([0; 32]), rows: rows.to_owned(), form: String::new() }
+    }
+
+    fn answer(index: u64, length: usize, asked: Instant) -> LastAnswer {
+        let mut headers = HeaderMap::new();
+        headers.insert(meta::INDEX, index.into());
+        let (body, at) = (vec![0; length].into(), asked + Duration::from_secs(1));
+        LastAnswer { status: StatusCode::OK, headers, body, rights: None, asked, at }
+    }
+
+    #[test]
+    fn the_last_response_is_kept_within_the_size_limit() {
+        let answers = LastAnswers::default();
+        let put = |path: &str, length| answers.record(&question(path), &answer(1, length, Instant::now()), true);
+        let known = |path: &str| answers.get(&question(path)).map(|answer| answer.body.len());
+        put("a", 10);
+        put("b", 10);
+        put("a", 20);
+        assert_eq!((known("a"), known("b")), (Some(20), Some(10)));
+        put("b", BYTES_MAX + 1);
+        assert_eq!(known("b"), None, "a response that is too large still replaces the older one");
+        put("c", BYTES_MAX / 2);
+        put("d", BYTES_MAX / 2);
+        assert_eq!((known("c"), known("d")), (None, Some(BYTES_MAX / 2)));
+    }
+
+    #[test]
+    fn a_lower_index_counts_only_for_a_later_request() {
+        let (answers, question, start) = (LastAnswers::default(), question("a"), Instant::now());
+        for (index, seconds, expected) in [(9, 0, 9), (8, 0, 9), (3, 2, 3)] {
+            answers.record(&question, &answer(index, 0, start + Duration::from_secs(seconds)), true);
+            assert_eq!(answers.get(&question).map(|answer| answer.index()), Some(expected));
+        }
+    }
+}

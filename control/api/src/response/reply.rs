@@ -1,0 +1,253 @@
+//! Responses: bodies, headers, and the only place that chooses an error's status code.
+
+use bytes::Bytes;
+use callboard_cluster::acl::{Denial, UnknownToken};
+use callboard_node::check::HeartbeatError;
+use callboard_node::event::FireError;
+use callboard_node::local_state::WriteError;
+use callboard_proto::acl::Fallback;
+use callboard_proto::api::decode::DecodeError;
+use callboard_proto::api::meta;
+use callboard_proto::api::query::QueryError;
+use callboard_proto::api::valid::InvalidRequest;
+use callboard_registry::{AclRefusal, Refusal};
+use http::header::{ALLOW, CONTENT_TYPE, LOCATION, VARY};
+use http::{HeaderName, HeaderValue, StatusCode};
+use serde::Serialize;
+use serde_json::ser::PrettyFormatter;
+
+use crate::response::body::ResponseBody;
+
+/// A complete response.
+pub(crate) type Response = http::Response<ResponseBody>;
+
+pub(crate) const JSON: HeaderValue = HeaderValue::from_static("application/json");
+const PLAIN: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
+const LEFT_OUT: HeaderName = HeaderName::from_static(meta::FILTERED_BY_ACLS);
+const POLICY: HeaderName = HeaderName::from_static(meta::DEFAULT_ACL_POLICY);
+
+/// Why a request failed. The text is the response body.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Failure {
+    /// The request is invalid.
+    #[error("{0}")]
+    BadRequest(String),
+    /// The object does not exist.
+    #[error("{0}")]
+    NotFound(String),
+    /// The path does not support the method.
+    #[error("method {method} not allowed")]
+    Method { method: http::Method, allowed: HeaderValue },
+    /// Another write came first.
+    #[error("{0}")]
+    Conflict(String),
+    /// The request exceeds a limit.
+    #[error("{0}")]
+    TooLarge(String),
+    /// The client stopped sending the body.
+    #[error("the request body did not arrive: {0}")]
+    Incomplete(String),
+    /// The caller lacks a permission.
+    #[error("{0}")]
+    Denied(Denial),
+    /// The caller is rejected for another reason.
+    #[error("{0}")]
+    Forbidden(String),
+    /// The caller's token does not exist.
+    #[error(transparent)]
+    UnknownToken(#[from] UnknownToken),
+    /// Access control is disabled.
+    #[error("ACL support disabled")]
+    NoAccessControl,
+    /// The write would stop members of an earlier release.
+    #[error("a server or read replica is not known to run a release that can store this; upgrade all of them first")]
+    NeedsUpgrade,
+    /// The request names another datacenter.
+    #[error("No path to datacenter")]
+    Datacenter,
+    /// The body names another datacenter, to which `dispatch` forwards the request.
+    #[error("No path to datacenter")]
+    Elsewhere(String),
+    /// The request writes a global entry in a secondary, so `dispatch` forwards it to the primary.
+    #[error("this datacenter is not the primary")]
+    NotPrimary,
+    /// The request is rejected with a text that clients know. Consul sends these with status 500.
+    #[error("{0}")]
+    Refused(String),
+    /// The registry could not be read or written.
+    #[error(transparent)]
+    Cluster(#[from] callboard_cluster::Error),
+}
+
+impl From<InvalidRequest> for Failure {
+    fn from(error: InvalidRequest) -> Failure {
+        Failure::BadRequest(error.0)
+    }
+}
+
+impl From<Denial> for Failure {
+    fn from(denial: Denial) -> Failure {
+        Failure::Denied(denial)
+    }
+}
+
+impl From<DecodeError> for Failure {
+    fn from(error: DecodeError) -> Failure {
+        Failure::BadRequest(error.to_string())
+    }
+}
+
+impl From<QueryError> for Failure {
+    fn from(error: QueryError) -> Failure {
+        Failure::BadRequest(error.to_string())
+    }
+}
+
+impl From<callboard_proto::filter::Error> for Failure {
+    fn from(error: callboard_proto::filter::Error) -> Failure {
+        Failure::BadRequest(error.to_string())
+    }
+}
+
+impl From<FireError> for Failure {
+    fn from(error: FireError) -> Failure {
+        Failure::Refused(error.to_string())
+    }
+}
+
+impl From<HeartbeatError> for Failure {
+    fn from(error: HeartbeatError) -> Failure {
+        match error {
+            HeartbeatError::NotTtl(_) => Failure::Refused(error.to_string()),
+            HeartbeatError::Cluster(error) => Failure::Cluster(error),
+        }
+    }
+}
+
+impl From<WriteError> for Failure {
+    fn from(error: WriteError) -> Failure {
+        match error {
+            WriteError::Cluster(error) => Failure::Cluster(error),
+            WriteError::Store(_) => Failure::Refused(error.to_string()),
+        }
+    }
+}
+
+impl Failure {
+    /// The status code of each error.
+    pub(crate) fn status(&self) -> StatusCode {
+        match self {
+            Failure::BadRequest(_) => StatusCode::BAD_REQUEST,
+            Failure::NotFound(_) => StatusCode::NOT_FOUND,
+            Failure::Denied(_) | Failure::Forbidden(_) | Failure::UnknownToken(_) => StatusCode::FORBIDDEN,
+            Failure::NoAccessControl => StatusCode::UNAUTHORIZED,
+            Failure::Method { .. } => StatusCode::METHOD_NOT_ALLOWED,
+            Failure::NeedsUpgrade | Failure::Conflict(_) => StatusCode::CONFLICT,
+            Failure::TooLarge(_) => StatusCode::PAYLOAD_TOO_LARGE,
+            Failure::Incomplete(_) => StatusCode::REQUEST_TIMEOUT,
+            Failure::Datacenter | Failure::Elsewhere(_) | Failure::NotPrimary | Failure::Refused(_) => {
+                StatusCode::INTERNAL_SERVER_ERROR
+            }
+            Failure::Cluster(error) => match error {
+                callboard_cluster::Error::Refused(
+                    Refusal::UnknownInstance(_)
+                    | Refusal::UnknownCheck(_)
+                    | Refusal::NoSuchInstance(_)
+                    | Refusal::UnknownQuery,
+                ) => StatusCode::NOT_FOUND,
+                callboard_cluster::Error::Refused(Refusal::Acl(AclRefusal::Bootstrapped(_) | AclRefusal::NoToken)) => {
+                    StatusCode::FORBIDDEN
+                }
+                callboard_cluster::Error::Refused(Refusal::Quota(_)) => StatusCode::INSUFFICIENT_STORAGE,
+                callboard_cluster::Error::Refused(_)
+                | callboard_cluster::Error::NoLeader
+                | callboard_cluster::Error::Propose(_)
+                | callboard_cluster::Error::Forwarded(_)
+                | callboard_cluster::Error::Behind
+                | callboard_cluster::Error::Diverged
+                | callboard_cluster::Error::Stopping => StatusCode::INTERNAL_SERVER_ERROR,
+            },
+        }
+    }
+
+    pub(crate) fn into_response(self) -> Response {
+        let mut response = text(self.status(), self.to_string());
+        if let Failure::Method { allowed, .. } = self {
+            response.headers_mut().insert(ALLOW, allowed);
+        }
+        response
+    }
+}
+
+/// A response without a body.
+pub(crate) fn empty() -> Response {
+    Response::new(ResponseBody::default())
+}
+
+/// A text response.
+pub(crate) fn text(status: StatusCode, text: impl Into<Bytes>) -> Response {
+    let mut response = Response::new(ResponseBody::Whole(text.into()));
+    *response.status_mut() = status;
+    response.headers_mut().insert(CONTENT_TYPE, PLAIN);
+    response
+}
+
+/// A JSON response from encoded bytes.
+pub(crate) fn json_bytes(body: Bytes) -> Response {
+    let mut response = Response::new(ResponseBody::Whole(body));
+    response.headers_mut().insert(CONTENT_TYPE, JSON);
+    response
+}
+
+/// A response with bytes; the caller sets the content type.
+pub(crate) fn bytes(body: Bytes) -> Response {
+    Response::new(ResponseBody::Whole(body))
+}
+
+/// A JSON response.
+pub(crate) fn json<T: Serialize + ?Sized>(value: &T, pretty: bool) -> Response {
+    json_bytes(encode(value, pretty))
+}
+
+/// The response to `OPTIONS`.
+pub(crate) fn options(allowed: HeaderValue) -> Response {
+    let mut response = empty();
+    response.headers_mut().insert(ALLOW, allowed);
+    response
+}
+
+/// A redirect.
+pub(crate) fn redirect(location: &str) -> Response {
+    let mut response = empty();
+    *response.status_mut() = StatusCode::MOVED_PERMANENTLY;
+    if let Ok(location) = HeaderValue::from_str(location) {
+        response.headers_mut().insert(LOCATION, location);
+    }
+    response
+}
+
+/// Adds the headers of every response below `/v1/`.
+pub(crate) fn with_common_headers(mut response: Response, fallback: Fallback) -> Response {
+    let headers = response.headers_mut();
+    headers.insert(POLICY, HeaderValue::from_static(fallback.as_str()));
+    headers.insert(VARY, const { HeaderValue::from_static("Accept-Encoding") });
+    response
+}
+
+/// Sets the header that tells the client that rows were left out by access control.
+pub(crate) fn mark_filtered(response: &mut Response) {
+    response.headers_mut().insert(LEFT_OUT, HeaderValue::from_static("true"));
+}
+
+/// Encodes JSON; pretty output has four spaces of indentation and a final newline.
+pub(crate) fn encode<T: Serialize + ?Sized>(value: &T, pretty: bool) -> Bytes {
+    let mut body = Vec::with_capacity(256);
+    let result = if pretty {
+        let mut serializer = serde_json::Serializer::with_formatter(&mut body, PrettyFormatter::with_indent(b"    "));
+        value.serialize(&mut serializer).map(|()| body.push(b'\n'))
+    } else {
+        serde_json::to_writer(&mut body, value)
+    };
+    result.expect("responses are maps with text keys and always encode");
+    body.into()
+}

@@ -1,0 +1,114 @@
+//! The path of every request that has a route: place it, admit it, wait, respond.
+
+use callboard_cluster::Role;
+use callboard_proto::acl::{Level, Resource};
+use callboard_proto::api::agent::NODE_PARAM;
+
+use crate::placement::catch_up::catch_up;
+use crate::placement::copy_read;
+use crate::placement::destination::{About, Destination, Standing, destination};
+use crate::placement::forward::{to_datacenter, to_leader, to_primary};
+use crate::placement::server_read;
+use crate::read::blocking::{prepare, read};
+use crate::request::call::Call;
+use crate::response::reply::{Failure, Response};
+use crate::route::{Handler, Host, Mark, Place, Right, Route};
+
+/// The largest body, in bytes, that is decoded for a caller who may write nothing of its kind. The refusal of such a
+/// body can name the object.
+const UNADMITTED_BODY_MAX: u64 = 16 * 1024;
+
+/// Runs a route on this node, or passes the request on. `target` is its path and query as received.
+pub(crate) async fn run(
+    call: &mut Call<'_>,
+    of_path: &[Route],
+    route: &Route,
+    target: &str,
+) -> Result<Response, Failure> {
+    let role = call.api.cluster.role();
+    let is_leader = route.host == Host::Leader && call.api.cluster.is_leader();
+    let node = Standing { role, is_leader, is_guarded: role == Role::ReadReplica && call.api.acl.is_leader_guarded() };
+    let mut datacenter = call.other_datacenter().filter(|_| route.place != Place::Local).unwrap_or_default();
+    let mut about = if datacenter.is_empty() { about(call, route) } else { About::OtherDatacenter };
+    loop {
+        // Boxed, because the state of the largest branch is copied for every request.
+        match destination(route, node, about, call.link) {
+            // The body, or the object that it changes, can show that the request belongs elsewhere.
+            Destination::Here => match here(call, of_path, route).await {
+                Err(Failure::NotPrimary) => about = About::Global,
+                Err(Failure::Elsewhere(named)) => {
+                    about = About::OtherDatacenter;
+                    datacenter = named;
+                }
+                response => return response,
+            },
+            Destination::Server => return Box::pin(server_read::read(call, route, target)).await,
+            Destination::Leader => return Box::pin(to_leader(call, route, target)).await,
+            Destination::Copy => return Box::pin(copy_read::read(call, route, &datacenter, target)).await,
+            Destination::Datacenter => return Box::pin(to_datacenter(call, route, &datacenter, target)).await,
+            Destination::Primary => return Box::pin(to_primary(call, route, target)).await,
+            Destination::Nowhere => return Err(refusal(about)),
+        }
+    }
+}
+
+fn about(call: &Call<'_>, route: &Route) -> About {
+    let is_other = |node: &str| !node.eq_ignore_ascii_case(call.api.identity.node_name.as_str());
+    match route.host {
+        _ if route.place == Place::Primary && call.api.replication.is_secondary() => About::Global,
+        Host::Agent if call.params.filled(NODE_PARAM).is_some_and(is_other) => About::OtherNode,
+        Host::Member if matches!(call.params.get("wan"), Some("" | "1" | "true")) => About::Wan,
+        _ => About::Own,
+    }
+}
+
+fn refusal(about: About) -> Failure {
+    match about {
+        About::OtherDatacenter => Failure::Datacenter,
+        About::Global => Failure::NotPrimary,
+        _ => Failure::Forbidden("Permission denied: other datacenters cannot call this route".to_owned()),
+    }
+}
+
+async fn here(call: &mut Call<'_>, of_path: &[Route], route: &Route) -> Result<Response, Failure> {
+    let doubt = catch_up(call, route).await?;
+    let mut response = match respond(call, of_path, route).await {
+        elsewhere @ Err(Failure::NotPrimary | Failure::Elsewhere(_)) => return elsewhere,
+        response => response.unwrap_or_else(Failure::into_response),
+    };
+    call.report_unknown(&mut response);
+    Ok(match doubt {
+        Some(doubt) => doubt.apply(call, route, response),
+        None => response,
+    })
+}
+
+async fn respond(call: &mut Call<'_>, of_path: &[Route], route: &Route) -> Result<Response, Failure> {
+    admit(call, route)?;
+    if route.writes() {
+        call.note_undeclared(of_path, route).await?;
+    }
+    match route.handler {
+        Handler::Run(run) => run(call).await,
+        Handler::Query(build) => {
+            let options = call.read_options()?;
+            let mut query = prepare(call, &options, |options| build(call, options)).await?;
+            query.has_stream &= route.streams();
+            Box::pin(read(call, &options, query)).await
+        }
+    }
+}
+
+/// Refuses a caller without the declared right, before the body is read.
+fn admit(call: &Call<'_>, route: &Route) -> Result<(), Failure> {
+    if !call.api.acl.is_enabled() {
+        return if route.is(Mark::AccessControl) { Err(Failure::NoAccessControl) } else { Ok(()) };
+    }
+    let is_large = call.body.as_ref().is_some_and(|body| body.is_longer_than(UNADMITTED_BODY_MAX));
+    match route.right {
+        Right::Global(resource, level) => call.permit(resource, "", level),
+        Right::Agent(level) => call.permit(Resource::Agent, call.api.identity.node_name.as_str(), level),
+        Right::Writing(kinds) if is_large => Ok(call.access()?.permit_any(kinds, Level::Write)?),
+        Right::Writing(_) | Right::OnObjects => Ok(()),
+    }
+}

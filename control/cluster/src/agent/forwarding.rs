@@ -1,0 +1,104 @@
+//! Requests that a client agent sends to servers: those of its own clients, and the query for the access control
+//! settings.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::{Request, Response};
+use tokio::time::Instant;
+use tracing::debug;
+
+use crate::acl::{AccessRules, Secret, TokenUse};
+use crate::error::Error;
+use crate::handle::Cluster;
+use crate::rpc::{Connection, LOG_INDEX, Lane, RpcError, decode, encode};
+
+/// How long the leader may take for a request. A request for a certificate may wait for a newer one.
+const RESPONSE_MAX: Duration = Duration::from_secs(900);
+/// How long connecting to a server may take.
+const CONNECT_MAX: Duration = Duration::from_secs(2);
+/// How long the leader may take to tell its settings.
+const RULES_MAX: Duration = Duration::from_secs(2);
+
+impl Cluster {
+    /// Has a certain server respond to an HTTP read about its own state.
+    ///
+    /// # Errors
+    /// If it does not respond in time.
+    pub async fn ask_peer_over_http(
+        &self,
+        server: SocketAddr,
+        request: Request<Bytes>,
+        timeout: Duration,
+    ) -> Result<Response<Bytes>, Error> {
+        let response = self.forwarder.client.request(server, Lane::General, request, timeout).await;
+        response.map_err(|error| Error::Forwarded(error.to_string().into()))
+    }
+
+    /// Opens a connection to a server, for the streaming requests of clients.
+    ///
+    /// # Errors
+    /// [`Error::NoLeader`] if no server can be reached.
+    pub async fn connect_to_server(&self) -> Result<(SocketAddr, Connection), Error> {
+        let mut servers = self.servers_up();
+        fastrand::shuffle(&mut servers);
+        // The agent notices when its own server hangs or is cut off, and knows less about the others.
+        let own = self.server();
+        servers.sort_by_key(|server| Some(*server) != own);
+        for server in servers {
+            match self.forwarder.client.stream(server, Lane::General, Instant::now() + CONNECT_MAX).await {
+                Ok(stream) => return Ok((server, stream)),
+                Err(error) => debug!(error = &error as &dyn std::error::Error, %server, "a server cannot be reached"),
+            }
+        }
+        Err(Error::NoLeader)
+    }
+
+    /// The token for a write of this node itself; none on servers, which are trusted.
+    pub(crate) fn own_token(&self) -> Option<Secret> {
+        (!self.is_server()).then(|| self.shared.tokens.effective(TokenUse::Agent))
+    }
+
+    /// The leader's access control settings; `None` if it runs release 0.3.0, which does not tell them.
+    ///
+    /// # Errors
+    /// [`Error::NoLeader`] when no other node leads, or [`Error::Forwarded`] when it does not respond.
+    pub async fn leader_access_rules(&self) -> Result<Option<AccessRules>, Error> {
+        let to = self.forwarder.remote_leader().ok_or(Error::NoLeader)?;
+        let client = &self.forwarder.client;
+        match client.call(to.address, Lane::General, "/internal/access", encode(&()), RULES_MAX).await {
+            Ok(body) => decode(&body).map(Some).map_err(|reason| Error::Forwarded(reason.into())),
+            Err(RpcError::UnknownPath { .. }) => Ok(None),
+            Err(error) => Err(Error::Forwarded(error.to_string().into())),
+        }
+    }
+
+    /// Has the leader respond to an HTTP request. When this returns, this node shows the effect.
+    ///
+    /// # Errors
+    /// [`Error::NoLeader`] if the request was not sent; for other errors it may have taken effect.
+    pub async fn ask_leader_over_http(&self, request: Request<Bytes>) -> Result<Response<Bytes>, Error> {
+        let deadline = self.forwarder.deadline();
+        loop {
+            if let Some(leader) = self.forwarder.remote_leader() {
+                let client = &self.forwarder.client;
+                let call = client.request(leader.address, Lane::General, request.clone(), RESPONSE_MAX);
+                match self.forwarder.while_leading(leader, call).await {
+                    Ok(mut response) => {
+                        // Without the index, the other node was not ready to respond, and nothing happened.
+                        let index = response.headers_mut().remove(LOG_INDEX);
+                        if let Some(index) = index.and_then(|index| index.to_str().ok()?.parse().ok()) {
+                            self.forwarder.wait_applied(index).await?;
+                            return Ok(response);
+                        }
+                    }
+                    Err(RpcError::NotSent { .. }) => {}
+                    Err(RpcError::NoResponse { .. }) if request.method().is_safe() => {}
+                    Err(error) => return Err(Error::Forwarded(error.to_string().into())),
+                }
+            }
+            self.forwarder.pause(deadline).await?;
+        }
+    }
+}

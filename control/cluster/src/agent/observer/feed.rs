@@ -1,0 +1,281 @@
+//! Keeps a client agent's excerpt of the registry current, and tells the other parts of the node which server leads.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use callboard_consensus::{Peer, Role, Status};
+use callboard_proto::acl::rows::MANAGEMENT;
+use callboard_registry::{Excerpt, Registry};
+use tokio_util::sync::CancellationToken;
+use tracing::{debug, info, warn};
+
+use super::message::{ExcerptRequest, ExcerptResponse, Seen};
+use super::state::{Feed, Latest, TOKENS_MAX};
+use super::stored::Stored;
+use crate::acl::Secret;
+use crate::handle::Cluster;
+use crate::read::cut_off::CUT_OFF_AFTER;
+use crate::rpc::{RequestError, decode, encode};
+
+/// How long a server may wait for a change. A server that hangs is noticed [`ANSWER_MAX`] later.
+const WAIT: Duration = Duration::from_millis(1500);
+/// How long a server may take beyond the wait.
+const ANSWER_MAX: Duration = Duration::from_millis(1500);
+/// The pause after all servers failed.
+const RETRY: Duration = Duration::from_millis(100);
+/// The pause between two servers while several are cut off.
+const SEARCH_PAUSE: Duration = Duration::from_millis(500);
+/// How long all servers must be unreachable before the agent follows servers of another cluster, which may replace
+/// servers whose data is lost.
+const LEAVE_AFTER: Duration = Duration::from_secs(3);
+/// The longest silence of the leader with which a server still counts as being in contact.
+const SILENCE_MAX: Duration = Duration::from_millis(2500);
+
+/// Whether a server that responded is of use.
+enum Standing {
+    /// It has a leader, or an election has just begun.
+    InContact,
+    CutOff,
+}
+
+/// Runs until stopped.
+pub(crate) async fn run(cluster: Cluster, feed: Arc<Feed>, stop: CancellationToken) {
+    tokio::select! {
+        () = stop.cancelled() => {}
+        () = feed.follow(&cluster) => {}
+        () = feed.catch_up(&cluster) => {}
+        () = feed.store_changes() => {}
+    }
+}
+
+impl Feed {
+    /// Waits for changes at a server, and moves to another server when it fails or is cut off.
+    async fn follow(&self, cluster: &Cluster) {
+        let (mut failures, mut connected) = (0, None);
+        // The last contact, and whether the agent has left its cluster since.
+        let (mut contact, mut left) = (Instant::now(), false);
+        let mut cut_off = BTreeSet::new();
+        loop {
+            let up = cluster.servers_up();
+            let server = self.servers.choose(&up, Instant::now());
+            let asked = match server {
+                Some(server) => self.ask(cluster, server, WAIT, 0).await,
+                None => Err("no server is known".to_owned()),
+            };
+            match (asked, server) {
+                (Ok(Standing::CutOff), Some(server)) => {
+                    (failures, contact, left) = (0, Instant::now(), false);
+                    debug!(%server, "a server has no leader; asking another one");
+                    self.servers.failed(server, Instant::now());
+                    if !cut_off.is_empty() {
+                        tokio::time::sleep(SEARCH_PAUSE).await;
+                    }
+                    cut_off.insert(server);
+                }
+                (Ok(_), _) => {
+                    (failures, contact, left) = (0, Instant::now(), false);
+                    // Requests that still wait at those servers start again at this one.
+                    for other in std::mem::take(&mut cut_off).into_iter().filter(|other| Some(*other) != server) {
+                        cluster.forwarder.client.disconnect(other);
+                    }
+                    if connected != server {
+                        info!(server = server.map(tracing::field::display), "asking a server for this client agent");
+                        connected = server;
+                    }
+                }
+                (Err(reason), server) => {
+                    debug!(
+                        server = server.map(tracing::field::display),
+                        reason, "a server did not respond to this client agent"
+                    );
+                    if let Some(server) = server {
+                        self.servers.failed(server, Instant::now());
+                        cluster.forwarder.client.disconnect(server);
+                    }
+                    failures += 1;
+                    if failures >= up.len() {
+                        if connected.take().is_some() {
+                            warn!(reason, "no server responds; serving the last known state");
+                        }
+                        self.lose_leader(cluster);
+                        if !left && contact.elapsed() > LEAVE_AFTER {
+                            left = true;
+                            info!(
+                                "no server of the cluster responds; this client agent follows the next one that does"
+                            );
+                            self.forget(cluster);
+                            cluster.gossip.set_cluster("").await;
+                        }
+                        tokio::time::sleep(RETRY).await;
+                    }
+                }
+            }
+        }
+    }
+
+    /// Asks the leader whenever the agent has to show a write that its excerpt lacks. The other servers apply a write a
+    /// little later.
+    async fn catch_up(&self, cluster: &Cluster) {
+        let mut wanted = self.wanted.subscribe();
+        loop {
+            let index = match wanted.wait_for(|index| *index > self.latest.lock().seen.log_index).await {
+                Ok(index) => *index,
+                // The channel cannot close, because `self` owns the sender.
+                Err(_) => return,
+            };
+            if let Err(reason) = self.ask_leader(cluster, index).await {
+                debug!(reason, "asking the leader for the effect of a write failed; retrying");
+                tokio::time::sleep(RETRY).await;
+            }
+        }
+    }
+
+    async fn ask_leader(&self, cluster: &Cluster, log_index: u64) -> Result<(), String> {
+        let leader = cluster.forwarder.remote_leader().ok_or("no leader is known")?;
+        self.ask(cluster, leader.address, Duration::ZERO, log_index).await.map(|_| ())
+    }
+
+    /// Includes a token in the excerpt, if it exists.
+    pub(super) async fn learn(&self, cluster: &Cluster, token: &Secret) {
+        let version = {
+            let mut tokens = self.tokens.lock();
+            if !tokens.used.contains(&token.hash()) {
+                if tokens.used.len() >= TOKENS_MAX {
+                    tokens.used.pop_front();
+                }
+                tokens.used.push_back(token.hash());
+                tokens.version += 1;
+            }
+            tokens.version
+        };
+        loop {
+            match self.ask_leader(cluster, 0).await {
+                Ok(()) if self.latest.lock().tokens >= version => return,
+                Ok(()) => {}
+                Err(reason) => {
+                    debug!(reason, "asking the leader for a token failed; retrying");
+                    tokio::time::sleep(RETRY).await;
+                }
+            }
+        }
+    }
+
+    /// Asks a server, which responds at once if `wait` is zero.
+    async fn ask(
+        &self,
+        cluster: &Cluster,
+        server: SocketAddr,
+        wait: Duration,
+        log_index: u64,
+    ) -> Result<Standing, String> {
+        let (mut tokens, version) = {
+            let tokens = self.tokens.lock();
+            (tokens.used.iter().copied().collect::<Vec<_>>(), tokens.version)
+        };
+        tokens.extend(cluster.shared.tokens.hashes());
+        let known = self.latest.lock().seen;
+        let seen = Seen { log_index: known.log_index.max(log_index), ..known };
+        let rows = (seen.digest != 0).then(|| cluster.registry().excerpt_version());
+        let request = encode(&ExcerptRequest { tokens, seen, wait, version: rows });
+        let client = &cluster.forwarder.client;
+        let body = client.ask(server, "/internal/excerpt", request, wait + ANSWER_MAX).await;
+        let body = body.map_err(|error| error.to_string())?;
+        let body = decode::<Result<Vec<u8>, RequestError>>(&body)?.map_err(|error| error.to_string())?;
+        let response: ExcerptResponse =
+            postcard::from_bytes(&[&body[..], &[0]].concat()).map_err(|error| error.to_string())?;
+        let is_cut_off = response.seen.leader == 0 && response.silence >= CUT_OFF_AFTER;
+        self.take(cluster, response, version)?;
+        Ok(if is_cut_off { Standing::CutOff } else { Standing::InContact })
+    }
+
+    /// Applies a response, unless a newer one arrived first.
+    fn take(&self, cluster: &Cluster, response: ExcerptResponse, tokens: u64) -> Result<(), String> {
+        let ExcerptResponse { seen, voters, silence, rows, changes } = response;
+        let (mut latest, mut is_news) = (self.latest.lock(), false);
+        if seen.log_index < latest.seen.log_index || tokens < latest.tokens {
+            return Ok(());
+        }
+        if latest.lost_at.is_some_and(|index| seen.log_index < index) {
+            if seen.leader == 0 {
+                return Err("the server has no leader, and an older state than this agent".to_owned());
+            }
+            cluster.forwarder.shown.fetch_min(seen.log_index, Ordering::Relaxed);
+        }
+        let registry = match (rows, changes) {
+            (Some(rows), _) => Some(Registry::from(Excerpt::decode(rows).map_err(|error| error.to_string())?)),
+            (None, Some(changes)) if seen.digest != latest.seen.digest => {
+                // If the changes do not fit, the next request asks for all rows.
+                latest.seen.digest = 0;
+                cluster.registry().with_excerpt_changes(changes)
+            }
+            (None, _) => None,
+        };
+        if let Some(registry) = registry {
+            let guarded = registry.acl_policy(MANAGEMENT).is_some();
+            is_news = self.guarded.swap(guarded, Ordering::AcqRel) != guarded;
+            cluster.registry.store(Arc::new(registry));
+            cluster.hub.abandon();
+        } else if seen.digest != latest.seen.digest {
+            // The request named another excerpt than the present one; the next response has the rows.
+            return Ok(());
+        }
+        if silence < SILENCE_MAX {
+            cluster.forwarder.contact.record();
+        }
+        let voters: Vec<Peer> = voters.iter().map(Peer::from).collect();
+        if is_news || voters != latest.voters {
+            self.store(cluster, &voters);
+        }
+        let status = Status {
+            role: Role::Learner,
+            term: seen.term,
+            leader: voters.iter().find(|voter| voter.id == seen.leader).cloned(),
+            last_log: seen.log_index,
+            committed: seen.log_index,
+            applied: seen.log_index,
+            voters: voters.clone(),
+            settled: true,
+            ..Status::default()
+        };
+        *latest = Latest { seen, tokens, voters, lost_at: None };
+        cluster.forwarder.raft.observed(status);
+        Ok(())
+    }
+
+    fn store(&self, cluster: &Cluster, servers: &[Peer]) {
+        let servers = servers.iter().map(|peer| (peer.id, peer.address.clone())).collect();
+        let guarded = self.guarded.load(Ordering::Acquire);
+        self.stored.send_replace(Stored { id: cluster.node_id(), servers, guarded });
+    }
+
+    /// Writes the file in the background: the disk may be slow.
+    async fn store_changes(&self) {
+        let mut changes = self.stored.subscribe();
+        while changes.changed().await.is_ok() {
+            let stored = changes.borrow_and_update().clone();
+            if let Some(data_dir) = self.data_dir.clone()
+                && let Err(error) = tokio::task::spawn_blocking(move || stored.write(&data_dir)).await
+            {
+                debug!(error = &error as &dyn std::error::Error, "storing the identity was interrupted");
+            }
+        }
+    }
+
+    /// Forgets the log index, because the log of another cluster may be shorter. Only a server with a leader can
+    /// take the agent back to a lower one.
+    fn forget(&self, cluster: &Cluster) {
+        let mut latest = self.latest.lock();
+        latest.lost_at = Some(latest.seen.log_index.max(cluster.forwarder.shown.load(Ordering::Relaxed)));
+        latest.seen = Seen::default();
+        self.wanted.send_replace(0);
+    }
+
+    fn lose_leader(&self, cluster: &Cluster) {
+        let mut latest = self.latest.lock();
+        latest.seen.leader = 0;
+        cluster.forwarder.raft.observed(Status { leader: None, ..cluster.status() });
+    }
+}

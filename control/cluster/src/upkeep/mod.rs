@@ -1,0 +1,9 @@
+//! Background tasks that look after the registry and this node.
+
+pub(crate) mod certificate_expiry;
+pub(crate) mod decision_expiry;
+pub(crate) mod hanging_log;
+pub(crate) mod history_trim;
+pub(crate) mod operator_log;
+pub(crate) mod outdated;
+pub(crate) mod size_monitor;

@@ -1,0 +1,139 @@
+//! One log line for every change that an operator of the cluster must know: of the leader, of contact to a quorum, and of
+//! the voters. While the node waits for something, the line is repeated with what is missing.
+
+use std::time::Duration;
+
+use callboard_consensus::{Leadership, Peer, Role};
+use tokio_util::sync::CancellationToken;
+use tracing::{info, warn};
+
+use crate::gossip::{Member, MemberList};
+use crate::handle::Cluster;
+use crate::upkeep::hanging_log;
+
+/// How often a node that waits repeats what is missing.
+const REPEAT: Duration = Duration::from_secs(10);
+
+/// Runs until stopped. `expect` is the number of servers with which this node starts a cluster.
+pub(crate) async fn run(cluster: Cluster, expect: Option<u32>, stop: CancellationToken) {
+    let mut leadership = cluster.forwarder.raft.subscribe_leadership();
+    let mut status = cluster.subscribe();
+    let mut before = Leadership::default();
+    let mut voters = Vec::<Peer>::new();
+    let mut repeat = tokio::time::interval_at(tokio::time::Instant::now() + REPEAT, REPEAT);
+    repeat.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    loop {
+        let now = leadership.borrow_and_update().clone();
+        let members = cluster.members();
+        report_leader(&cluster, &members, &before, &now);
+        let present = status.borrow_and_update().voters.clone();
+        // A voter may only have moved to another address.
+        if !present.iter().map(|peer| peer.id).eq(voters.iter().map(|peer| peer.id)) {
+            let list = names(&members, &present);
+            let before = names(&members, &voters);
+            info!(voters = list, before, "the voters of the cluster changed");
+        }
+        voters = present;
+        before = now;
+        tokio::select! {
+            () = stop.cancelled() => return,
+            changed = leadership.changed() => if changed.is_err() { return },
+            changed = status.wait_for(|status| status.voters != voters) => if changed.is_err() { return },
+            _ = repeat.tick() => report_waiting(&cluster, &voters, expect),
+        }
+    }
+}
+
+/// Logs a change of the leader, or of this leader's contact to a quorum.
+fn report_leader(cluster: &Cluster, members: &MemberList, before: &Leadership, now: &Leadership) {
+    let id = cluster.node_id();
+    let lost = now.role == Role::Candidate && now.term == before.term && before.role == Role::Leader;
+    if lost && hanging_log::hangs(cluster) {
+        warn!("this node no longer leads, and serves no request that needs a leader until its disk works again");
+        return;
+    }
+    if lost {
+        let missing = missing(members, &cluster.status().voters, id);
+        warn!(missing, "lost contact with a quorum of the voters; refusing writes until they respond");
+        return;
+    }
+    let leader = |view: &Leadership| view.leader.as_ref().map(|leader| leader.id);
+    if leader(now) == leader(before) {
+        return;
+    }
+    match (&now.leader, &before.leader) {
+        (Some(leader), _) if leader.id == id => {
+            info!(term = now.term, "this node leads the cluster");
+        }
+        (Some(leader), _) => {
+            let address = cluster.address_of(leader);
+            info!(leader = name(members, leader), address, term = now.term, "another node leads the cluster");
+        }
+        (None, Some(leader)) => {
+            info!(leader = name(members, leader), "the leader stopped responding or resigned; waiting for an election");
+        }
+        (None, None) => {}
+    }
+}
+
+/// Logs what this node waits for, if it does.
+fn report_waiting(cluster: &Cluster, voters: &[Peer], expect: Option<u32>) {
+    let members = cluster.members();
+    if voters.is_empty() {
+        let servers: Vec<&str> = members
+            .iter()
+            .filter(|member| member.is_up() && member.info.is_server())
+            .map(|member| member.name.as_str())
+            .collect();
+        let found = servers.join(", ");
+        let what = match expect {
+            _ if cluster.is_client_agent() => "waiting for a server; check retry_join",
+            Some(_) => "waiting for more servers before starting a cluster; check retry_join",
+            None => "waiting for the leader of a cluster to add this node; check retry_join",
+        };
+        warn!(expect, found, "{what}");
+        return;
+    }
+    let (known, silence) = cluster.forwarder.last_contact();
+    // A disk that hangs has a warning of its own.
+    if !known && !hanging_log::hangs(cluster) {
+        let missing = missing(&members, voters, cluster.node_id());
+        let quorum = voters.len() / 2 + 1;
+        warn!(
+            missing,
+            voters = voters.len(),
+            quorum,
+            ?silence,
+            "no leader; writes fail until a quorum of voters is up"
+        );
+    }
+}
+
+/// The voters that gossip does not find up.
+fn missing(members: &MemberList, voters: &[Peer], own: u64) -> String {
+    let is_up = |peer: &&Peer| peer.id == own || members.by_raft_id(peer.id).is_some_and(Member::is_up);
+    let missing: Vec<String> = voters.iter().filter(|peer| !is_up(peer)).map(|peer| name(members, peer)).collect();
+    missing.join(", ")
+}
+
+fn names(members: &MemberList, peers: &[Peer]) -> String {
+    peers.iter().map(|peer| name(members, peer)).collect::<Vec<_>>().join(", ")
+}
+
+/// The name of a peer, or its address while gossip does not know it.
+fn name(members: &MemberList, peer: &Peer) -> String {
+    members.by_raft_id(peer.id).map_or_else(|| peer.address.clone(), |member| member.name.as_str().to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn missing_voters_are_named_as_operators_know_them() {
+        let members = MemberList::of(&[("s1", 1, true), ("s2", 2, true), ("s3", 3, true)]).failing(&["s3"]);
+        let peer = |id| Peer { id, address: format!("10.0.0.{id}:8300") };
+        assert_eq!(missing(&members, &[1, 2, 3, 4].map(peer), 1), "s3, 10.0.0.4:8300");
+        assert_eq!(names(&members, &[1, 2].map(peer)), "s1, s2");
+    }
+}

@@ -1,0 +1,238 @@
+//! Applies committed log entries to the registry and wakes waiting readers.
+//!
+//! An entry is a batch of commands. Each round publishes the registry once, then wakes readers, and only then returns
+//! the outcomes: an acknowledged write is visible.
+
+use std::collections::BTreeSet;
+use std::io::{Error, ErrorKind, Read, Result};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+
+use arc_swap::ArcSwap;
+use callboard_consensus::machine::CheckpointWriter;
+use callboard_consensus::{Committed, Machine, long_work};
+use callboard_registry::{ChangedTopics, Command, MeshWrite, Outcome, Refusal, Registry};
+use tracing::error;
+
+use crate::comparison::state_hash::StateHashes;
+use crate::watch::Hub;
+use crate::write::lock_delay::LockDelays;
+use crate::write::log_entry::{self, Unreadable};
+use crate::write::outcomes::WriteOutcomes;
+use crate::write::spool::FileSpool;
+
+/// The state machine of the Raft log.
+pub(crate) struct RegistryMachine {
+    registry: Registry,
+    published: Arc<ArcSwap<Registry>>,
+    hub: Hub,
+    lock_delays: LockDelays,
+    outcomes: WriteOutcomes,
+    pub(crate) hashes: Arc<StateHashes>,
+    spool: Arc<FileSpool>,
+}
+
+impl RegistryMachine {
+    pub(crate) fn new(
+        published: Arc<ArcSwap<Registry>>,
+        hub: Hub,
+        lock_delays: LockDelays,
+        outcomes: WriteOutcomes,
+    ) -> RegistryMachine {
+        RegistryMachine {
+            registry: Registry::default(),
+            published,
+            hub,
+            lock_delays,
+            outcomes,
+            hashes: Arc::default(),
+            spool: Arc::default(),
+        }
+    }
+
+    /// Sets where a new machine keeps the pieces of a restore.
+    pub(crate) fn with_spool(self, spool: FileSpool) -> RegistryMachine {
+        let spool = Arc::new(spool);
+        RegistryMachine { registry: Registry::with_spool(spool.clone()), spool, ..self }
+    }
+
+    fn replace(&mut self, registry: Registry) {
+        self.registry = registry.replacing(&self.registry);
+        self.publish();
+        self.outcomes.give_up();
+        self.hashes.forget();
+        #[cfg(feature = "bugs")]
+        if callboard_consensus::bugs::Bug::LostWakeUp.is_on() {
+            return;
+        }
+        self.hub.abandon();
+    }
+
+    fn publish(&self) {
+        self.published.store(Arc::new(self.registry.for_readers()));
+    }
+}
+
+/// Decodes the outcomes of one entry.
+pub(crate) fn decode_outcomes(answer: &[u8]) -> postcard::Result<Vec<Outcome>> {
+    postcard::from_bytes(answer)
+}
+
+/// The commands of a committed entry; none if its bytes are malformed.
+fn read(entry: &Committed<'_>, own: &WriteOutcomes) -> Result<Vec<Command>> {
+    // An entry that names a release may differ from what this node proposed: the leader converts mesh writes.
+    if let Some(batch) = own.take_commands(entry.data).filter(|_| !log_entry::names_release(entry.data)) {
+        debug_assert!(
+            log_entry::decode(entry.data).is_ok_and(|decoded| decoded == batch),
+            "other nodes apply the same"
+        );
+        return Ok(batch);
+    }
+    match log_entry::decode(entry.data) {
+        Ok(batch) => Ok(batch),
+        Err(error @ Unreadable::NeedsRelease(_)) => Err(Error::new(ErrorKind::Unsupported, error)),
+        Err(error @ Unreadable::Malformed(_)) => {
+            let (log_index, error) = (entry.log_index, &error as &dyn std::error::Error);
+            error!(log_index, error, "skipping a log entry without commands, as every node does");
+            Ok(Vec::new())
+        }
+    }
+}
+
+/// Whether a command may touch the whole state, so that heartbeats must not wait for it.
+fn may_take_long(command: &Command) -> bool {
+    use Command::{DeregisterNode, KeepAddresses, KvDeletePrefix, Restore, Txn};
+    matches!(
+        command.plain(),
+        DeregisterNode { .. } | KvDeletePrefix { .. } | Restore(_) | Txn(_) | KeepAddresses(MeshWrite::Txn(_))
+    )
+}
+
+/// Applies entries in order and returns their encoded outcomes. An entry whose application panics is refused as a whole:
+/// the panic depends on the state and the entry only, so every node refuses it. After an error the registry is unchanged.
+fn apply_all(
+    registry: &mut Registry,
+    entries: &[Committed<'_>],
+    own: &WriteOutcomes,
+    hashes: &StateHashes,
+    apply: impl Fn(&mut Registry, Command, &mut ChangedTopics) -> Outcome,
+) -> Result<(Vec<Vec<u8>>, ChangedTopics)> {
+    let before = registry.clone();
+    let mut refused = BTreeSet::new();
+    loop {
+        let (mut answers, mut changed) = (Vec::with_capacity(entries.len()), ChangedTopics::default());
+        let applied = catch_unwind(AssertUnwindSafe(|| -> Result<()> {
+            for entry in entries {
+                if entry.data == log_entry::COMPARE {
+                    hashes.request(entry.log_index, registry.clone());
+                }
+                let batch = read(entry, own)?.into_iter();
+                let outcomes: Vec<Outcome> = match refused.contains(&entry.log_index) {
+                    true => batch.map(|_| Outcome::Refused(Refusal::Inapplicable)).collect(),
+                    false => batch.map(|command| apply(registry, command, &mut changed)).collect(),
+                };
+                answers.push(postcard::to_allocvec(&outcomes).map_err(Error::other)?);
+            }
+            Ok(())
+        }));
+        match applied {
+            Ok(Ok(())) => return Ok((answers, changed)),
+            Ok(Err(error)) => {
+                *registry = before;
+                return Err(error);
+            }
+            Err(_) => {
+                let log_index = entries[answers.len()].log_index;
+                error!(log_index, "applying a log entry panicked; refusing it, as every node does");
+                refused.insert(log_index);
+                *registry = before.clone();
+            }
+        }
+    }
+}
+
+impl Machine for RegistryMachine {
+    fn apply(&mut self, entries: &[Committed<'_>]) -> Result<Vec<Vec<u8>>> {
+        let apply =
+            |registry: &mut Registry, command: Command, changed: &mut ChangedTopics| match may_take_long(&command) {
+                true => long_work(|| registry.apply(command, changed)),
+                false => registry.apply(command, changed),
+            };
+        let (answers, changed) = apply_all(&mut self.registry, entries, &self.outcomes, &self.hashes, apply)?;
+        self.spool.check()?;
+        if !changed.is_empty() || self.registry.restore_progress() != self.published.load().restore_progress() {
+            // Lock delays start before readers can see that the locks are free.
+            self.lock_delays.start(changed.lost());
+            self.publish();
+            match changed.is_replaced() {
+                true => self.hub.abandon(),
+                false => self.hub.publish(&changed),
+            }
+        }
+        self.outcomes.deliver(entries, &answers);
+        Ok(answers)
+    }
+
+    fn checkpoint(&self) -> CheckpointWriter {
+        let state = self.registry.clone();
+        Box::new(move |writer| state.write_to(writer).map_err(Error::other))
+    }
+
+    fn restore(&mut self, from: &mut dyn Read) -> Result<()> {
+        let restored = self.registry.read_sharing(from).map_err(|error| Error::new(ErrorKind::InvalidData, error))?;
+        self.replace(restored);
+        Ok(())
+    }
+
+    fn clear(&mut self) -> Result<()> {
+        self.replace(Registry::with_spool(self.spool.clone()));
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use callboard_proto::text::Text;
+
+    use super::*;
+    use callboard_registry::KvCondition;
+
+    fn set(key: &str) -> Command {
+        let (key, value) = (Text::from(key), Arc::from(*b"v"));
+        Command::KvSet { key, value, flags: 0, condition: KvCondition::Always }
+    }
+
+    #[test]
+    fn an_entry_that_panics_is_refused_and_the_others_are_applied() {
+        let entries = [&[set("a")][..], &[set("half"), set("panic")], &[set("b")]];
+        let entries = entries.map(|batch| log_entry::encode(batch).unwrap());
+        let entries: Vec<_> =
+            (1..).zip(&entries).map(|(log_index, data)| Committed { log_index, term: 1, data }).collect();
+        let mut registry = Registry::default();
+        let (answers, _) = apply_all(
+            &mut registry,
+            &entries,
+            &WriteOutcomes::default(),
+            &StateHashes::default(),
+            |registry, command, changed| {
+                assert_ne!(command, set("panic"));
+                registry.apply(command, changed)
+            },
+        )
+        .unwrap();
+        let outcomes: Vec<_> = answers.iter().map(|answer| decode_outcomes(answer).unwrap()).collect();
+        let refused = || Outcome::Refused(Refusal::Inapplicable);
+        assert_eq!(outcomes[1], [refused(), refused()]);
+        assert_eq!((outcomes[0].len(), outcomes[2].len()), (1, 1));
+        let mut expected = Registry::default();
+        for key in ["a", "b"] {
+            expected.apply(set(key), &mut ChangedTopics::default());
+        }
+        let bytes = |registry: &Registry| {
+            let mut bytes = Vec::new();
+            registry.write_to(&mut bytes).unwrap();
+            bytes
+        };
+        assert_eq!(bytes(&registry), bytes(&expected));
+    }
+}

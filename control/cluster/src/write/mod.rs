@@ -1,0 +1,14 @@
+//! The way of a write: from its proposal at any node, through the log, to the registry.
+
+pub(crate) mod batch;
+pub(crate) mod leader_forwarding;
+pub(crate) mod leader_memory;
+pub(crate) mod leader_request;
+pub(crate) mod lock_delay;
+pub(crate) mod log_entry;
+pub(crate) mod machine;
+pub(crate) mod outcomes;
+pub(crate) mod quota;
+pub(crate) mod readers;
+pub(crate) mod restore;
+pub(crate) mod spool;
