@@ -129,6 +129,8 @@ const LINES: &[(&str, &str)] = &[
     ("", "operator datacenter list"),
     ("", "operator datacenter promote"),
     ("", "operator datacenter follow"),
+    ("", "operator datacenter expel dc9"),
+    ("", "operator datacenter admit dc9"),
     ("", "operator usage instances"),
     ("", "operator raft list-peers"),
     ("", "operator raft remove-peer -id 00000000-0000-4000-8000-000000000000"),

@@ -37,6 +37,7 @@ fn the_page_leads_from_init_to_a_whole_installation() {
     site.refused(OWN, "callboard init -client web1=10.0.0.13", "has a node web1 at 10.0.0.11");
     site.follow(secondary);
     a_host_joins_the_secondary_after_a_key_rotation(&mut site);
+    site.follow(&fs::read_to_string(binaries::workspace().join("control/docs/manage-datacenters.md")).unwrap());
 }
 
 fn hosts_have_only_the_rights_that_they_need(site: &mut Site) {

@@ -12,7 +12,7 @@ use crate::error::{Failure, Kind};
 use crate::output::printable_cell;
 
 /// The Consul commands that prompt: their names, the arguments that can name the subject, and the prompt.
-const QUESTIONS: [(&str, &[&str], &str); 12] = [
+const QUESTIONS: [(&str, &[&str], &str); 11] = [
     ("acl auth-method delete", &["name"], "Delete the auth method {} with its binding rules and tokens?"),
     ("acl binding-rule delete", &["id"], "Delete the binding rule {}?"),
     ("acl policy delete", &["id", "name"], "Delete the policy {}?"),
@@ -24,7 +24,6 @@ const QUESTIONS: [(&str, &[&str], &str); 12] = [
     (KV_DELETE, &["key"], "Delete the key {}?"),
     ("leave", &[], "Make the agent leave the cluster and stop?"),
     ("operator raft remove-peer", &["id", "address"], "Remove the server {} from the voters?"),
-    ("snapshot restore", &["file"], "Replace all services, keys and tokens by those of {}?"),
 ];
 
 const KV_DELETE: &str = "kv delete";
@@ -41,6 +40,11 @@ pub(crate) struct Consent {
 }
 
 impl Consent {
+    /// Asks only on a terminal, because scripts for Consul's command have no flag.
+    pub(crate) fn on_terminal(&self, question: &str) -> Result<(), Failure> {
+        if can_ask() { self.require(question) } else { Ok(()) }
+    }
+
     /// Succeeds if the user agrees, by the flag or on the terminal.
     pub(crate) fn require(&self, question: &str) -> Result<(), Failure> {
         match (self.yes, can_ask()) {

@@ -32,6 +32,18 @@ enum DatacenterCommand {
     Promote(Promote),
     /// Check that this datacenter can replicate the primary
     Follow(Follow),
+    /// End all links with a datacenter, and keep it out
+    Expel(Named),
+    /// Let an expelled datacenter link again
+    Admit(Named),
+}
+
+#[derive(Debug, Args)]
+struct Named {
+    #[command(flatten)]
+    client: ClientFlags,
+    /// Name of the datacenter
+    name: String,
 }
 
 #[derive(Debug, Args)]
@@ -44,7 +56,7 @@ struct List {
 
 #[derive(Debug, Args)]
 struct Promote {
-    /// Also if the present primary does not hand over; what was not replicated from it is lost
+    /// Also if the present primary does not hand over; its last writes are lost, except revocations
     #[arg(long)]
     force: bool,
     #[command(flatten)]
@@ -56,6 +68,9 @@ struct Follow {
     /// Replace the policies, roles, global tokens and config entries of this datacenter by those of the primary
     #[arg(long)]
     discard: bool,
+    /// Follow this datacenter from now on
+    #[arg(long, value_name = "NAME")]
+    primary: Option<String>,
     #[command(flatten)]
     client: ClientFlags,
 }
@@ -68,10 +83,22 @@ pub(crate) async fn run(datacenter: Datacenter) -> CommandResult {
             let target = Target::new("/v1/operator/datacenters/promote").flag("force", force);
             (client, target, "promoting the datacenter", "The datacenter is the primary")
         }
-        DatacenterCommand::Follow(Follow { discard, client }) => {
-            let target = Target::new("/v1/operator/datacenters/follow").flag("discard", discard);
+        DatacenterCommand::Follow(Follow { discard, primary, client }) => {
+            let target = Target::new("/v1/operator/datacenters/follow")
+                .flag("discard", discard)
+                .maybe("primary", primary.as_deref());
             (client, target, "following the primary", "The datacenter follows the primary")
         }
+        DatacenterCommand::Expel(Named { client, name }) => {
+            let done = "The datacenter is expelled; it still knows the tokens and the mesh's root key that it had";
+            (client, Target::of("/v1/operator/datacenters/expel/", &name), "expelling the datacenter", done)
+        }
+        DatacenterCommand::Admit(Named { client, name }) => (
+            client,
+            Target::of("/v1/operator/datacenters/admit/", &name),
+            "admitting the datacenter",
+            "The datacenter is admitted",
+        ),
     };
     success(doing, client.api()?.ask(Method::PUT, target, "", PATIENCE).await?)?;
     print_line(done)?;
@@ -87,7 +114,8 @@ async fn list(List { shape, client }: List) -> CommandResult {
     let mut lines = vec![cells(HEAD.into_iter().chain(["ERROR"]))];
     for row in &found {
         let error = row.link.as_ref().and_then(|link| link.error.clone());
-        let error = error.or_else(|| row.replication.as_ref()?.error.clone());
+        let error =
+            error.or_else(|| row.replication.as_ref()?.error.clone()).or_else(|| row.following.as_ref()?.error.clone());
         lines.push(cells(columns(row).into_iter().chain([or_dash(error)])));
     }
     write(table(&lines).as_bytes())?;
@@ -96,7 +124,7 @@ async fn list(List { shape, client }: List) -> CommandResult {
 
 /// A datacenter as a row of a table.
 pub(crate) fn columns(row: &DatacenterReport) -> [String; 6] {
-    let link = row.link.as_ref().map_or("local", |link| match link.state {
+    let link = row.link.as_ref().map_or(if row.local { "local" } else { "-" }, |link| match link.state {
         LinkState::Up => "up",
         LinkState::Leaderless => "leaderless",
         LinkState::Connecting => "connecting",
@@ -112,7 +140,15 @@ pub(crate) fn columns(row: &DatacenterReport) -> [String; 6] {
         (Some(_), None) => "current".to_owned(),
         (Some(lag), Some(_)) => format!("{} behind", age(lag)),
     });
-    let role = if row.primary { "primary" } else { "secondary" };
+    let following = row.following.as_ref().map(|state| if state.error.is_some() { "stopped" } else { "current" });
+    let replication = replication.or(following.map(str::to_owned));
+    let role = if row.expelled {
+        "expelled"
+    } else if row.primary {
+        "primary"
+    } else {
+        "secondary"
+    };
     [row.name.clone(), role.to_owned(), link.to_owned(), or_dash(round_trip), or_dash(copies), or_dash(replication)]
 }
 

@@ -9,7 +9,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bytes::Bytes;
+use callboard::http::ApiResponse;
 use callboard_cluster::private_files;
+use callboard_node::replication::RestoreEffect;
 use callboard_proto::api::meta::INDEX;
 use callboard_registry::snapshot::{SnapshotMeta, verify};
 use callboard_registry::{PIECE_MAX, RESTORE_MAX};
@@ -20,7 +22,8 @@ use http::header::CONTENT_LENGTH;
 use http_body::Frame;
 use http_body_util::StreamBody;
 
-use crate::client::{ClientFlags, PATIENCE, Target, success};
+use crate::client::{Api, ClientFlags, PATIENCE, Target, decode, success};
+use crate::confirm::Consent;
 use crate::error::{CommandResult, Failure, Kind};
 use crate::flags::ShapeFlag;
 use crate::output::{cells, print_line, table, write};
@@ -41,7 +44,7 @@ enum SnapshotCommand {
     /// Save the registry to a file
     Save(Saved),
     /// Replace the whole registry by the contents of a file
-    Restore(Saved),
+    Restore(Restore),
     /// Verify a file and show its metadata
     Inspect(Inspect),
 }
@@ -139,21 +142,61 @@ async fn save(flags: Saved) -> CommandResult {
     Ok(0)
 }
 
-async fn restore(flags: Saved) -> CommandResult {
-    let Verified { file, .. } = verified(&flags.file)?;
-    let api = flags.client.api()?;
-    let pieces = stream::try_unfold((file, Progress::new("restoring", None, Unit::Bytes)), |(file, mut progress)| {
+#[derive(Debug, Args)]
+struct Restore {
+    /// Only show what linked datacenters would lose
+    #[arg(long)]
+    dry_run: bool,
+    /// With linked datacenters, also bring back the tokens, policies and roles that were deleted since, and lift later denials
+    #[arg(long)]
+    revive: bool,
+    #[command(flatten)]
+    consent: Consent,
+    #[command(flatten)]
+    saved: Saved,
+}
+
+async fn restore(Restore { dry_run, revive, consent, saved }: Restore) -> CommandResult {
+    const DOING: &str = "Error restoring snapshot";
+    let Verified { file, .. } = verified(&saved.file)?;
+    let api = saved.client.api()?;
+    let datacenters: Vec<String> = api.json(DOING, Target::new("/v1/catalog/datacenters")).await?;
+    if dry_run || datacenters.len() > 1 {
+        let answer = upload(&api, &file, Target::new("/v1/snapshot/check"), "checking").await?;
+        // Release 0.3.1 cannot check.
+        if dry_run || answer.status != http::StatusCode::NOT_FOUND {
+            print_effect(&decode(DOING, &success(DOING, answer)?)?, revive)?;
+        }
+    }
+    if dry_run {
+        return print_line("Nothing was restored").map(|()| 0);
+    }
+    consent.on_terminal(&format!("Replace all services, keys and tokens by those of {}?", saved.file.display()))?;
+    success(DOING, upload(&api, &file, Target::new("/v1/snapshot").flag("revive", revive), "restoring").await?)?;
+    print_line("Restored snapshot").map(|()| 0)
+}
+
+fn print_effect(effect: &RestoreEffect, revives: bool) -> Result<(), Failure> {
+    effect.lost.iter().try_for_each(|entry| print_line(format!("Lost in this datacenter: {entry}")))?;
+    let fate = if revives { "Undone" } else { "Stays in effect without -revive" };
+    effect.still_revoked.iter().try_for_each(|change| print_line(format!("{fate}: {change}")))?;
+    for name in effect.kept_in.iter().filter(|_| !effect.lost.is_empty()) {
+        print_line(format!("{name} keeps what is lost, and stops replicating until you choose; see callboard status"))?;
+    }
+    Ok(())
+}
+
+async fn upload(api: &Api, mut file: &File, target: Target, doing: &'static str) -> Result<ApiResponse, Failure> {
+    let file = file.rewind().and_then(|()| file.try_clone());
+    let file = file.map_err(|error| Failure::caused_by(Kind::Failed, "Error reading snapshot file", &error))?;
+    let pieces = stream::try_unfold((file, Progress::new(doing, None, Unit::Bytes)), |(file, mut progress)| {
         let mut piece = Vec::with_capacity(PIECE_MAX);
         std::future::ready((&file).take(PIECE_MAX as u64).read_to_end(&mut piece).map(|length| {
             progress.add(length as u64);
             (length > 0).then(|| (Frame::data(Bytes::from(piece)), (file, progress)))
         }))
     });
-    let target = api.full(Target::new("/v1/snapshot"), false);
-    let answer = api.client.upload(&target, StreamBody::new(pieces), RESTORE_PATIENCE).await;
-    success("Error restoring snapshot", answer?)?;
-    print_line("Restored snapshot")?;
-    Ok(0)
+    Ok(api.client.upload(&api.full(target, false), StreamBody::new(pieces), RESTORE_PATIENCE).await?)
 }
 
 fn inspect(flags: &Inspect) -> CommandResult {

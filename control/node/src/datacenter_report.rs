@@ -30,6 +30,20 @@ pub struct DatacenterReport {
     /// The replication of its global entries; only for a primary that is not local.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replication: Option<ReplicationReport>,
+    /// Whether it is expelled; it has no link then.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub expelled: bool,
+    /// How another secondary fares with the primary's entries; missing while its link is down.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub following: Option<FollowingReport>,
+}
+
+/// The replication in another secondary.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase")]
+pub struct FollowingReport {
+    /// Why it fails; null while it is current.
+    pub error: Option<String>,
 }
 
 /// Whether a link works.
@@ -89,6 +103,8 @@ pub fn report(copies: &Copies, replication: &Replication) -> Vec<DatacenterRepor
     let (name, servers, primary) = (links.own().to_owned(), links.own_servers().len(), links.primary());
     let mut all = vec![DatacenterReport { name, local: true, servers, ..DatacenterReport::default() }];
     all.extend(links.all().into_iter().map(|link| linked(link, copies)));
+    let expelled = replication.members().into_iter().filter(|(name, _)| links.is_expelled(name));
+    all.extend(expelled.map(|(name, expelled)| DatacenterReport { name, expelled, ..DatacenterReport::default() }));
     if all.iter().all(|row| *row.name != *primary) {
         let error = Some("none of its servers has been joined".to_owned());
         let link = LinkReport { state: LinkState::Down, round_trip_seconds: None, last_contact_seconds: None, error };
@@ -96,6 +112,7 @@ pub fn report(copies: &Copies, replication: &Replication) -> Vec<DatacenterRepor
     }
     for row in &mut all {
         row.primary = *row.name == *primary;
+        row.following.take_if(|_| row.primary);
         row.replication = (row.primary && !row.local).then(|| replicated(replication));
     }
     all[1..].sort_by(|a, b| a.name.cmp(&b.name));
@@ -123,7 +140,8 @@ fn linked(status: LinkStatus, copies: &Copies) -> DatacenterReport {
         error: status.error,
     };
     let (name, servers) = (status.datacenter, status.servers.len());
-    DatacenterReport { name, servers, link: Some(link), copies: Some(copied), ..DatacenterReport::default() }
+    let following = status.following.map(|result| FollowingReport { error: result.err() });
+    DatacenterReport { name, servers, following, link: Some(link), copies: Some(copied), ..DatacenterReport::default() }
 }
 
 fn replicated(replication: &Replication) -> ReplicationReport {

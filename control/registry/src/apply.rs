@@ -8,6 +8,7 @@ impl Registry {
     /// Applies one command. A command that changes nothing moves no index and reports no topic.
     pub fn apply(&mut self, command: Command, touched: &mut ChangedTopics) -> Outcome {
         let mut change = Change { at: self.index.next(), changed: false, touched };
+        let facts = self.facts_at_stake(&command);
         let outcome = match command {
             Command::Register(registration) => self.register(*registration, &mut change),
             Command::DeregisterNode { node } => self.deregister_node(&node, &mut change),
@@ -34,6 +35,7 @@ impl Registry {
             Command::Autopilot(command) => self.apply_autopilot(command, &mut change),
             Command::Decide(command) => self.decide(command, &mut change),
             Command::Replicate(command) => self.replicate(*command, &mut change),
+            Command::Federate(command) => self.federate(command, &mut change),
             Command::Noted(command, note) => {
                 let before = self.before_write(&command);
                 let outcome = self.apply(*command, change.touched);
@@ -52,6 +54,7 @@ impl Registry {
             }
         };
         if change.changed {
+            self.record_facts(facts);
             self.index = change.at;
         }
         outcome

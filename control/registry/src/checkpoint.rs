@@ -16,7 +16,8 @@ use serde::ser::SerializeSeq as _;
 use serde::{Deserialize, Serialize, Serializer};
 
 use crate::command::{
-    DECISION_COMMANDS, Hidden, HistoryLimits, QueryBody, REPLICATION_COMMANDS, SECRET_COMMANDS, value_bytes,
+    DECISION_COMMANDS, Hidden, HistoryLimits, QueryBody, REPLICATION_COMMANDS, RISING_INDEX_COMMANDS, SECRET_COMMANDS,
+    value_bytes,
 };
 use crate::decoder::Decoder;
 use crate::size::key_size;
@@ -36,6 +37,8 @@ const FORMAT_WITH_SECRETS: u8 = 7;
 const FORMAT_WITH_DECISIONS: u8 = 8;
 /// [`FORMAT_WITH_DECISIONS`] followed by the row of the primary datacenter. Written only if there is one.
 const FORMAT_WITH_PRIMARY: u8 = 9;
+/// [`FORMAT_WITH_PRIMARY`] followed by the facts of the federation. Written only if there are some.
+const FORMAT_WITH_FACTS: u8 = 10;
 /// The first byte of the history: its format.
 const HISTORY_FORMAT: u8 = 1;
 
@@ -48,7 +51,7 @@ pub enum CheckpointError {
     #[error("checkpoint bytes")]
     Io(#[from] std::io::Error),
     /// Another version wrote it.
-    #[error("checkpoint format {0} is unknown; this version reads formats {FORMAT} to {FORMAT_WITH_PRIMARY}")]
+    #[error("checkpoint format {0} is unknown; this version reads formats {FORMAT} to {FORMAT_WITH_FACTS}")]
     Format(u8),
     /// The bytes are damaged.
     #[error("checkpoint is damaged")]
@@ -251,6 +254,7 @@ impl Registry {
     pub fn write_to(&self, mut to: &mut dyn Write) -> Result<(), CheckpointError> {
         let secrets: Vec<(&Text, &Hidden)> = self.acl.secrets.iter().collect();
         let format = match (self.decisions.is_empty(), secrets.is_empty()) {
+            _ if self.federation.is_on() => FORMAT_WITH_FACTS,
             _ if self.primary.is_some() => FORMAT_WITH_PRIMARY,
             (true, true) => FORMAT,
             (true, false) => FORMAT_WITH_SECRETS,
@@ -267,6 +271,9 @@ impl Registry {
         if format >= FORMAT_WITH_PRIMARY {
             postcard::to_io(&self.primary, &mut to)?;
         }
+        if format >= FORMAT_WITH_FACTS {
+            postcard::to_io(&self.federation, &mut to)?;
+        }
         let (limits, rows) = (self.history.limits, self.history.rows());
         if !rows.is_empty() || limits != HistoryLimits::default() {
             postcard::to_io(&(HISTORY_FORMAT, limits, rows.len()), &mut to)?;
@@ -279,6 +286,7 @@ impl Registry {
     #[must_use]
     pub fn commands_in(state: &[u8]) -> u32 {
         match state.first() {
+            Some(&FORMAT_WITH_FACTS) => RISING_INDEX_COMMANDS,
             Some(&FORMAT_WITH_PRIMARY) => REPLICATION_COMMANDS,
             Some(&FORMAT_WITH_DECISIONS) => DECISION_COMMANDS,
             Some(&FORMAT_WITH_SECRETS) => SECRET_COMMANDS,
@@ -302,15 +310,18 @@ impl Registry {
         self.read_with(from, read_keys)
     }
 
-    /// Validates a written state without the memory for its keys, which are only decoded.
-    pub(crate) fn validate(from: &mut dyn Read) -> Result<(), CheckpointError> {
-        Registry::default().read_with(from, skip_keys).map(drop)
+    /// Reads a state without the memory for its keys, which are only decoded.
+    ///
+    /// # Errors
+    /// When [`Self::write_to`] did not write the bytes.
+    pub fn read_without_keys(from: &mut dyn Read) -> Result<Registry, CheckpointError> {
+        Registry::default().read_with(from, skip_keys)
     }
 
     fn read_with(&self, from: &mut dyn Read, keys: KeyReader) -> Result<Registry, CheckpointError> {
         let mut from = Decoder::new(from);
         let format: u8 = from.value()??;
-        if !(FORMAT..=FORMAT_WITH_PRIMARY).contains(&format) {
+        if !(FORMAT..=FORMAT_WITH_FACTS).contains(&format) {
             return Err(CheckpointError::Format(format));
         }
         let rows = CheckpointV1::read(&mut from, self, keys)?;
@@ -322,6 +333,9 @@ impl Registry {
         registry.decisions = decisions.into_iter().map(|row| (row.key(), row)).collect();
         if format >= FORMAT_WITH_PRIMARY {
             registry.primary = from.value()??;
+        }
+        if format >= FORMAT_WITH_FACTS {
+            registry.federation = from.value()??;
         }
         if !from.is_at_end()? && from.value::<u8>()?? == HISTORY_FORMAT {
             registry.history.limits = from.value()??;

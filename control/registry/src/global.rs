@@ -87,18 +87,13 @@ impl Registry {
         Replicate { primary, removed, changed, .. }: Replicate,
         change: &mut Change<'_>,
     ) -> Result<(), String> {
-        (self.primary, self.index) = (Some(primary), change.at);
+        if self.primary.as_ref().is_none_or(|known| known.datacenter != primary.datacenter) {
+            self.federation.restored = Text::default();
+        }
+        self.primary = Some(primary);
+        self.index = change.at;
         for key in removed {
-            match key {
-                GlobalKey::Policy(id) => self.acl_delete_policy(&id, change).map_err(|error| error.to_string())?,
-                GlobalKey::Role(id) => self.acl_delete_role(&id, change).map_err(|error| error.to_string())?,
-                GlobalKey::Token(id) => self.acl_delete_tokens(&[id], change).map_err(|error| error.to_string())?,
-                GlobalKey::Config(kind, name) => {
-                    self.config.rows.remove(&(kind, name));
-                    self.config.changed.insert(kind, change.touch(Topic::Config(kind)));
-                }
-                GlobalKey::Authority => self.put_authority(Text::default(), Vec::new(), CaSettings::default(), change),
-            }
+            self.remove_global(key, change)?;
         }
         for row in changed {
             self.put_global(row, change)?;
@@ -110,6 +105,20 @@ impl Registry {
             self.config.check().map_err(|error| error.0)?;
         }
         self.verify_connect()
+    }
+
+    pub(crate) fn remove_global(&mut self, key: GlobalKey, change: &mut Change<'_>) -> Result<(), String> {
+        match key {
+            GlobalKey::Policy(id) => self.acl_delete_policy(&id, change).map_err(|error| error.to_string())?,
+            GlobalKey::Role(id) => self.acl_delete_role(&id, change).map_err(|error| error.to_string())?,
+            GlobalKey::Token(id) => self.acl_delete_tokens(&[id], change).map_err(|error| error.to_string())?,
+            GlobalKey::Config(kind, name) => {
+                self.config.rows.remove(&(kind, name));
+                self.config.changed.insert(kind, change.touch(Topic::Config(kind)));
+            }
+            GlobalKey::Authority => self.put_authority(Text::default(), Vec::new(), CaSettings::default(), change),
+        }
+        Ok(())
     }
 
     fn put_global(&mut self, row: GlobalRow, change: &mut Change<'_>) -> Result<(), String> {

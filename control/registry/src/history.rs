@@ -11,7 +11,7 @@ use callboard_proto::Index;
 use callboard_proto::kv::{LOCK_FLAGS, SEMAPHORE_FLAGS};
 use callboard_proto::text::Text;
 
-use crate::command::{Author, Command, HistoryLimits, KvVerb, MeshWrite, Note, Subject, TxnOp};
+use crate::command::{Author, Command, GlobalKey, GlobalRow, HistoryLimits, KvVerb, MeshWrite, Note, Subject, TxnOp};
 use crate::state::Registry;
 use crate::table::{ConfigRow, Content, HistoryRow, HistoryTable, ROW_OVERHEAD, Version};
 use crate::topic::{ChangedTopics, Topic};
@@ -85,9 +85,16 @@ impl Registry {
             Command::KvSet { key, .. } | Command::KvDelete { key, .. } => vec![with_row(Subject::Key(key.clone()))],
             Command::KvDeletePrefix { prefix } => tree(prefix).map(with_row).collect(),
             Command::ConfigDelete { kind, name, .. } => vec![with_row(Subject::config(*kind, name))],
-            Command::ConfigSet { body, .. } => {
-                let valid = ConfigRow::read(body.clone(), Index::ZERO, Index::ZERO).into_iter();
-                valid.map(|row| with_row(Subject::config(row.entry.kind(), row.entry.name()))).collect()
+            Command::ConfigSet { body, .. } => subject_of(body).into_iter().map(with_row).collect(),
+            Command::Replicate(write) => {
+                let removed = write.removed.iter().filter_map(|key| {
+                    if let GlobalKey::Config(kind, name) = key { Some(Subject::config(*kind, name)) } else { None }
+                });
+                let changed = write
+                    .changed
+                    .iter()
+                    .filter_map(|row| if let GlobalRow::Config(body) = row { subject_of(body) } else { None });
+                removed.chain(changed).map(with_row).collect()
             }
             Command::Txn(ops) | Command::KeepAddresses(MeshWrite::Txn(ops)) => {
                 let mut subjects = BTreeSet::new();
@@ -115,7 +122,7 @@ impl Registry {
             | Command::SetCoordinates(..)
             | Command::Decide(..)
             | Command::KeepAddresses(..)
-            | Command::Replicate(..)
+            | Command::Federate(..)
             | Command::Noted(..) => Vec::new(),
         }
     }
@@ -254,4 +261,9 @@ impl Registry {
         }
         self.history.put(subject, row);
     }
+}
+
+fn subject_of(body: &Text) -> Option<Subject> {
+    let row = ConfigRow::read(body.clone(), Index::ZERO, Index::ZERO).ok()?;
+    Some(Subject::config(row.entry.kind(), row.entry.name()))
 }

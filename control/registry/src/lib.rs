@@ -19,6 +19,7 @@ mod decision;
 mod decoder;
 mod excerpt;
 mod excerpt_changes;
+mod federation;
 mod global;
 mod history;
 mod invariants;
@@ -46,11 +47,12 @@ mod tests;
 pub use checkpoint::CheckpointError;
 pub use command::{
     ADDRESS_COMMANDS, AclCommand, AclRefusal, Author, AutopilotCommand, AutopilotSettings, CaRoot, CaSettings, Command,
-    CommercialSettings, ConnectCommand, DECISION_COMMANDS, DecisionCommand, DecisionVerb, GlobalKey, GlobalRow, Hidden,
-    HistoryLimits, KvCondition, KvVerb, MeshWrite, Missing, NEWEST_COMMANDS, NewTokens, NodeCoordinate, NodeUpdate,
-    Note, Outcome, PIECE_MAX, Piece, PrimaryRow, Prune, QueryBody, QueryCommand, REPLICATION_COMMANDS, RESTORE_MAX,
-    RISING_INDEX_COMMANDS, ROOTS_MAX, Refusal, Registration, Replicate, RestoreCommand, RowVerb, SECRET_COMMANDS,
-    Subject, TxnFault, TxnOp, TxnOutcome, TxnRow, Write, entry_beginning, known_entry,
+    CommercialSettings, ConnectCommand, DECISION_COMMANDS, DecisionCommand, DecisionVerb, Fact, FactKey, Federate,
+    GlobalKey, GlobalRow, Hidden, HistoryLimits, KvCondition, KvVerb, MeshWrite, Missing, NEWEST_COMMANDS, NewTokens,
+    NodeCoordinate, NodeUpdate, Note, Outcome, PIECE_MAX, Piece, PrimaryRow, Prune, QueryBody, QueryCommand,
+    REPLICATION_COMMANDS, RESTORE_MAX, RISING_INDEX_COMMANDS, ROOTS_MAX, Refusal, Registration, Replicate,
+    RestoreCommand, RowVerb, SECRET_COMMANDS, Subject, TxnFault, TxnOp, TxnOutcome, TxnRow, Write, entry_beginning,
+    known_entry,
 };
 pub use config_entry::CHAIN_KINDS;
 pub use excerpt::Excerpt;
@@ -60,5 +62,7 @@ pub use row_change::{CheckChange, RowChange};
 pub use session::SessionChange;
 pub use size::SizeMeter;
 pub use state::Registry;
-pub use table::{AutopilotRow, ConfigRow, Content, DecisionRow, QueryRow, ServiceRow, Spool, StoredPiece, Version};
+pub use table::{
+    AutopilotRow, ConfigRow, Content, DecisionRow, Federation, QueryRow, ServiceRow, Spool, StoredPiece, Version,
+};
 pub use topic::{AclTopic, ChangedTopics, Topic};

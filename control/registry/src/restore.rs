@@ -65,7 +65,8 @@ impl Registry {
 
     pub(crate) fn apply_restore(&mut self, command: RestoreCommand, touched: &mut ChangedTopics) -> Outcome {
         let refuse = |text: String| Outcome::Refused(Refusal::Restore(text));
-        let rises = matches!(command, RestoreCommand::FinishAbove { .. });
+        let revives = matches!(command, RestoreCommand::FinishReviving { .. });
+        let rises = revives || matches!(command, RestoreCommand::FinishAbove { .. });
         match command {
             RestoreCommand::Begin { size, .. } if size > RESTORE_MAX => {
                 refuse(format!("a state of {size} bytes; at most {RESTORE_MAX} are accepted"))
@@ -81,14 +82,16 @@ impl Registry {
                 }
                 _ => refuse("another restore began, or a piece is not the next one".to_owned()),
             },
-            RestoreCommand::Finish { id } | RestoreCommand::FinishAbove { id } => match self
-                .staged
-                .take_if(|staged| staged.id == id)
-            {
+            RestoreCommand::Finish { id }
+            | RestoreCommand::FinishAbove { id }
+            | RestoreCommand::FinishReviving { id } => match self.staged.take_if(|staged| staged.id == id) {
                 Some(staged) if staged.length == staged.size => match self.read_sharing(&mut staged.into_reader()) {
                     Ok(mut restored) => {
                         if rises {
                             restored.rise_above(self);
+                            if let Err(reason) = restored.keep_federation(self, id, revives) {
+                                return refuse(reason);
+                            }
                         }
                         *self = Registry { staged: None, ..restored.replacing(self) };
                         touched.replace();

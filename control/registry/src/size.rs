@@ -135,6 +135,7 @@ impl Registry {
             | Command::Decide(..)
             | Command::KeepAddresses(MeshWrite::Decide(_))
             | Command::Replicate(..)
+            | Command::Federate(..)
             | Command::Noted(..) => false,
         }
     }

@@ -186,7 +186,7 @@ pub fn verify(archive: &mut dyn Read) -> Result<SnapshotMeta, SnapshotError> {
     // Damage to the archive is reported first, because it explains an invalid state.
     let mut validity = Ok(());
     let meta = read(archive, |_, state| {
-        validity = match Registry::validate(state) {
+        validity = match Registry::read_without_keys(state).map(drop) {
             Err(CheckpointError::Io(error)) => return Err(SnapshotError::Read(error)),
             validity => validity,
         };

@@ -10,8 +10,8 @@ use imbl::{OrdMap, OrdSet};
 
 use crate::command::PrimaryRow;
 use crate::table::{
-    AclTables, AutopilotRow, ConfigTable, ConnectTable, CoordinateTable, DecisionRow, HistoryTable, KvKey, MeshTable,
-    QueryTable, RecentKeys, ServiceRow, SlotTable, Spool, Staged, TableIndexes, Tombstones,
+    AclTables, AutopilotRow, ConfigTable, ConnectTable, CoordinateTable, DecisionRow, Federation, HistoryTable, KvKey,
+    MeshTable, QueryTable, RecentKeys, ServiceRow, SlotTable, Spool, Staged, TableIndexes, Tombstones,
 };
 use crate::topic::{ChangedTopics, Topic};
 
@@ -49,6 +49,7 @@ pub struct Registry {
     pub(crate) coordinates: CoordinateTable,
     pub(crate) mesh: MeshTable,
     pub(crate) primary: Option<PrimaryRow>,
+    pub(crate) federation: Federation,
     pub(crate) history: HistoryTable,
     pub(crate) staged: Option<Staged>,
     /// Where this process keeps staged pieces; without one, in memory. Not part of the state.

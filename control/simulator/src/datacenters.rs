@@ -1,19 +1,23 @@
-//! A run with two datacenters: global writes and promotions, while servers and the link between them fail.
+//! A run with two datacenters: global writes, promotions, restores and expulsions, while servers and the link between them fail.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use callboard_cluster::Restore;
+use callboard_cluster::acl::{Secret, seed};
 use callboard_consensus::Options;
+use callboard_proto::acl::rows::Sources;
 use callboard_proto::config_entry::EntryKind;
-use callboard_registry::{Command, GlobalKey};
+use callboard_proto::text::Text;
+use callboard_registry::{AclCommand, Command, GlobalKey, Piece, Registry, Write};
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 use tracing::info;
 
 use crate::faults::Faults;
-use crate::invariants::Invariants;
+use crate::invariants::{Invariants, checkpoint};
 use crate::network::Network;
 use crate::node::{Node, Process, Setup, until_all};
 use crate::system::millis;
@@ -34,13 +38,25 @@ pub(crate) async fn scenario(consensus: &Options, invariants: &Mutex<Invariants>
     });
     let all = sides.concat();
     invariants.lock().observe(&sides[1]);
-    until_all(&all, "does not begin to replicate", async |at| at.cluster.registry().primary().is_some()).await;
+    until_all(&all, "does not begin to replicate", async |at| {
+        at.cluster.registry().primary().is_some() && at.cluster.registry().federation().is_on()
+    })
+    .await;
 
     let faults = sides.each_ref().map(|nodes| Faults::new(nodes.clone(), network.clone()).after_recovery());
     let mut writers: JoinSet<()> = all.iter().map(|node| keep_writing(node.clone())).collect();
+    let revoked = Arc::<Mutex<Vec<Text>>>::default();
+    writers.extend(all.iter().map(|node| keep_revoking(node.clone(), revoked.clone())));
+    let mut saved: [Vec<Arc<Registry>>; 2] = Default::default();
+    let restores = fastrand::bool();
     let (mut promotions, mut shared) = (JoinSet::new(), BTreeSet::new());
     for _ in 0..EVENTS {
-        match fastrand::u8(..8) {
+        let side = fastrand::usize(..2);
+        saved[side].extend(sides[side][0].process().map(|at| at.cluster.registry()));
+        match fastrand::u8(..12) {
+            4 | 5 if restores => promotions
+                .extend(fastrand::choice(&saved[side]).map(|state| restore(sides[side][0].clone(), state.clone()))),
+            6 => _ = set_expelled(&sides[side][0], fastrand::bool()).await,
             0 => faults[0].separate(&sides[0], &sides[1]),
             1 => faults.iter().for_each(Faults::heal),
             2 | 3 => drop(promotions.spawn(promote(all[fastrand::usize(..all.len())].clone()))),
@@ -48,7 +64,11 @@ pub(crate) async fn scenario(consensus: &Options, invariants: &Mutex<Invariants>
         }
         sleep(millis(if fastrand::u8(..3) == 0 { 0..20 } else { 100..3000 })).await;
         let [one, two] = sides.each_ref().map(|nodes| entries(nodes));
-        shared.extend(one.intersection(&two).filter(|key| **key != entry(CHANGING)).cloned());
+        shared.extend(
+            one.intersection(&two)
+                .filter(|key| **key != entry(CHANGING) && !matches!(key, GlobalKey::Token(_)))
+                .cloned(),
+        );
     }
     info!("the faults end");
     faults.iter().for_each(Faults::heal);
@@ -56,7 +76,9 @@ pub(crate) async fn scenario(consensus: &Options, invariants: &Mutex<Invariants>
     promotions.join_all().await;
 
     let has_last = async |at: &Process| {
-        for writer in all.iter().filter_map(|node| node.process()) {
+        for node in &all {
+            repair(node, restores).await;
+            let Some(writer) = node.process() else { continue };
             write(&writer, set("last")).await;
         }
         at.cluster.registry().global_rows().contains_key(&entry("last"))
@@ -66,11 +88,19 @@ pub(crate) async fn scenario(consensus: &Options, invariants: &Mutex<Invariants>
         let registry = at.cluster.registry();
         (registry.primary().map(|row| (row.datacenter.clone(), row.epoch)), registry.global_rows())
     };
-    let agrees =
-        async |at: &Process| all.iter().all(|node| node.process().is_some_and(|other| state(&other) == state(at)));
+    let agrees = async |at: &Process| {
+        for node in &all {
+            repair(node, restores).await;
+        }
+        all.iter().all(|node| node.process().is_some_and(|other| state(&other) == state(at)))
+    };
     until_all(&all, "differs from another server in its primary or its entries", agrees).await;
     let lost: Vec<GlobalKey> = shared.difference(&entries(&all)).cloned().collect();
-    assert!(lost.is_empty(), "entries are lost that both datacenters had: {lost:?}");
+    let last = entries(&all);
+    for accessor in revoked.lock().iter() {
+        assert!(!last.contains(&GlobalKey::Token(accessor.clone())), "the revoked token {accessor} is valid again");
+    }
+    assert!(restores || lost.is_empty(), "entries are lost that both datacenters had: {lost:?}");
     shared.len()
 }
 
@@ -93,10 +123,69 @@ fn entries(nodes: &[Arc<Node>]) -> BTreeSet<GlobalKey> {
 }
 
 /// Writes if the server takes its datacenter for the primary, as the HTTP API does.
-async fn write(at: &Process, command: Command) {
-    if at.replication.as_ref().is_some_and(|replication| !replication.is_secondary()) {
-        at.answer(Duration::from_secs(2), at.cluster.propose(command)).await;
+async fn write(at: &Process, command: Command) -> bool {
+    at.replication.as_ref().is_some_and(|replication| !replication.is_secondary())
+        && at.answer(Duration::from_secs(2), at.cluster.propose(command)).await.is_some()
+}
+
+/// Creates tokens, deletes each after a while, and notes those whose deletion was acknowledged.
+async fn keep_revoking(node: Arc<Node>, revoked: Arc<Mutex<Vec<Text>>>) {
+    loop {
+        let accessor = Text::from(format!("t{}", fastrand::u64(..)));
+        let mut token = Box::new(seed::token(&Secret::new(&accessor), "", Sources::default(), Duration::ZERO));
+        token.accessor = accessor.clone();
+        if let Some(at) = node.process() {
+            write(&at, Command::Acl(AclCommand::TokenPut { token, write: Write::Create })).await;
+        }
+        sleep(millis(500..6000)).await;
+        let Some(at) = node.process() else { continue };
+        let before = at.cluster.registry();
+        let deletion = Command::Acl(AclCommand::TokensDelete { accessors: vec![accessor.clone()] });
+        // If a restore or a new primary removes the token first, the write deletes nothing.
+        let term = |state: &Registry| (state.restore_generation(), state.primary().cloned());
+        if before.acl_token(&accessor).is_some()
+            && write(&at, deletion).await
+            && term(&before) == term(&at.cluster.registry())
+        {
+            revoked.lock().push(accessor);
+        }
     }
+}
+
+async fn restore(node: Arc<Node>, state: Arc<Registry>) {
+    let Some(at) = node.process() else { return };
+    let bytes = checkpoint(&state);
+    let restored = async {
+        let mut restore = Restore::begin(&at.cluster, bytes.len() as u64).await?;
+        restore.add(Piece(bytes.into())).await?;
+        restore.finish().await
+    };
+    let result = at.answer(Duration::from_secs(10), restored).await;
+    info!(node = %node.ip, ?result, "restore");
+}
+
+/// Expels or admits the other datacenter.
+async fn set_expelled(node: &Node, is_expelled: bool) -> Option<()> {
+    let at = node.process()?;
+    let other = if at.cluster.local_member().datacenter == "dc1" { "dc2" } else { "dc1" };
+    let change = at.dead.run_until_cancelled(at.replication.as_ref()?.set_expelled(other, is_expelled));
+    let result = tokio::time::timeout(Duration::from_secs(5), change).await;
+    info!(node = %node.ip, is_expelled, ?result, "expulsion");
+    Some(())
+}
+
+/// Does what the manual tells an operator to do.
+async fn repair(node: &Node, after_restores: bool) -> Option<()> {
+    let at = node.process()?;
+    let replication = at.replication.as_ref()?;
+    if replication.members().iter().any(|(_, is_expelled)| *is_expelled) {
+        set_expelled(node, false).await;
+    }
+    if after_restores && replication.status().failure.is_some() {
+        let result = at.dead.run_until_cancelled(replication.discard_own_entries()).await;
+        info!(node = %node.ip, ?result, "following a restored primary");
+    }
+    Some(())
 }
 
 async fn keep_writing(node: Arc<Node>) {

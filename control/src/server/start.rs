@@ -264,7 +264,13 @@ impl Server {
             tasks.spawn(copies.clone().run());
             tasks.spawn(links.clone().serve(
                 Box::new(port),
-                vec![api.clone(), Arc::new(origin), Arc::new(replication.clone()), Arc::new(finder.clone())],
+                vec![
+                    api.clone(),
+                    Arc::new(origin),
+                    Arc::new(copies.clone()),
+                    Arc::new(replication.clone()),
+                    Arc::new(finder.clone()),
+                ],
                 stop.clone(),
             ));
             tasks.spawn(links.clone().run(stop.clone()));

@@ -5,4 +5,5 @@ mod copies;
 mod links;
 mod outages;
 mod primary;
+mod repairs;
 mod spill_over;

@@ -9,24 +9,24 @@ use callboard_tests::node::{MANAGEMENT, START_LIMIT};
 use callboard_tests::wait;
 use serde_json::{Value, json};
 
-fn defaults(name: &str) -> Value {
+pub(super) fn defaults(name: &str) -> Value {
     json!({"Kind": "service-defaults", "Name": name, "Protocol": "http"})
 }
 
-fn entries(server: &WanServer) -> Vec<String> {
+pub(super) fn entries(server: &WanServer) -> Vec<String> {
     let all = server.member.http.get("/v1/config/service-defaults?stale").json();
     all.as_array().unwrap().iter().map(|entry| member::text(&entry["Name"])).collect()
 }
 
-fn until_entries(server: &WanServer, names: &[&str]) {
+pub(super) fn until_entries(server: &WanServer, names: &[&str]) {
     wait::until_true(&format!("{names:?} in {}", server.datacenter), START_LIMIT, || entries(server) == names);
 }
 
-fn open(name: &str, folder: &Path) -> WanServer {
+pub(super) fn open(name: &str, folder: &Path) -> WanServer {
     WanServer::alone(name, folder, &json!({"primary_datacenter": "dc1"}))
 }
 
-fn guarded(name: &str, folder: &Path, default: &str, replication: &str, join: &[&str]) -> WanServer {
+pub(super) fn guarded(name: &str, folder: &Path, default: &str, replication: &str, join: &[&str]) -> WanServer {
     let tokens =
         json!({"initial_management": MANAGEMENT, "replication": replication, "agent_recovery": member::RECOVERY});
     let acl = json!({"enabled": true, "default_policy": default, "tokens": tokens});
@@ -37,11 +37,11 @@ fn guarded(name: &str, folder: &Path, default: &str, replication: &str, join: &[
     server
 }
 
-fn token(http: Http, body: &Value) -> Value {
+pub(super) fn token(http: Http, body: &Value) -> Value {
     http.put_json("/v1/acl/token", body).json()
 }
 
-fn status_as(http: Http, token: &Value, target: &str) -> u16 {
+pub(super) fn status_as(http: Http, token: &Value, target: &str) -> u16 {
     http.request_as(token["SecretID"].as_str(), "GET", target, b"").unwrap().status
 }
 
@@ -58,12 +58,17 @@ fn a_promotion_moves_global_writes_and_a_returning_primary_follows() {
     agent.http.put_json("/v1/config", &defaults("a"));
     assert_eq!([entries(&one), entries(&two)], [["a"], ["a"]]);
     until_entries(&three, &["a"]);
-    assert!(two.member.http.put("/v1/config?cas=7", defaults("a").to_string()).text().contains("dc=dc1"));
+    let seen = two.member.http.get("/v1/config/service-defaults/a").index();
+    let changed = json!({"Kind": "service-defaults", "Name": "a", "Protocol": "grpc"});
+    for is_met in [true, false] {
+        assert_eq!(agent.http.put_json(&format!("/v1/config?cas={seen}"), &changed).json(), is_met);
+    }
 
     one.member.process.kill();
     assert_eq!(two.member.http.put("/v1/config", defaults("b").to_string()).status, 500);
     assert!(agent.http.put("/v1/operator/datacenters/promote", "").text().contains("force"));
     assert_eq!(agent.http.put("/v1/operator/datacenters/promote?force", "").status, 200);
+    assert_eq!(two.member.http.get("/v1/history/config/service-defaults/a").json().as_array().unwrap().len(), 2);
     // The promotion is in snapshots, and outranks the configuration.
     assert_eq!(two.member.http.put("/v1/snapshot", two.member.http.get("/v1/snapshot").ok().body).status, 200);
     two.member.restart();

@@ -48,3 +48,35 @@ pub(super) fn links_and_copies_survive_while_the_other_datacenter_is_away(releas
     register(&remote, 81);
     until_copied(&upgraded, 81);
 }
+
+/// Each has a gossip key of its own, and no TLS.
+pub(super) fn two_datacenters_replicate_while_either_is_upgraded_first(release: &str) {
+    for order in [[0, 1], [1, 0]] {
+        let directory = tempfile::tempdir().expect("creating a temporary directory succeeds");
+        let ports = [free_port(), free_port()].map(|port| port.to_string());
+        let start = |program: &Path, at: usize| {
+            let name = ["dc1", "dc2"][at];
+            let flags = ["-server", "-bootstrap", "-datacenter", name, "-serf-wan-port", &ports[at]];
+            let settings =
+                json!({"primary_datacenter": "dc1", "encrypt": format!("{}A=", name.repeat(14))}).to_string();
+            let member = Member::at("127.0.0.1", Command::new(program), name, directory.path(), &flags, &settings);
+            wait_for_leader(&member);
+            WanServer { member, datacenter: name.to_owned(), wan: format!("127.0.0.1:{}", ports[at]) }
+        };
+        let replicate = |from: &WanServer, to: &WanServer, name: &str| {
+            from.member.http.put_json("/v1/config", &json!({"Kind": "service-defaults", "Name": name}));
+            wait::until("the entry", LONG, || to.member.get(&format!("/v1/config/service-defaults/{name}")));
+            from.until_reached(&to.datacenter);
+        };
+        let mut servers = [0, 1].map(|at| start(&binaries::released(release), at));
+        servers[1].link(&servers[0]);
+        replicate(&servers[0], &servers[1], "before");
+        for at in order {
+            servers[at].member.process.kill();
+            servers[at] = start(&binaries::control(), at);
+            replicate(&servers[0], &servers[1], &format!("after-{at}"));
+        }
+        _ = servers[1].member.http.put("/v1/operator/datacenters/promote", "").ok();
+        replicate(&servers[1], &servers[0], "promoted");
+    }
+}

@@ -53,5 +53,6 @@ release!(
     super::RELEASES[2],
     cache::cached_rules_are_followed,
     data::decisions_and_history_survive_in_the_data_directory_and_in_a_snapshot,
+    datacenters::two_datacenters_replicate_while_either_is_upgraded_first,
     datacenters::links_and_copies_survive_while_the_other_datacenter_is_away
 );

@@ -11,6 +11,7 @@ use super::page::{Block, Page, read};
 const TUTORIALS: &[(&str, &str)] = &[
     ("control/docs/migrate.md", "tests/install/migration/stage.rs"),
     ("control/docs/secure-cluster.md", "tests/install/secure_cluster.rs"),
+    ("control/docs/manage-datacenters.md", "tests/install/secure_cluster.rs"),
     ("sidecar/docs/first-steps.md", "tests/install/first_steps.rs"),
 ];
 

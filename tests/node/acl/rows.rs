@@ -261,6 +261,8 @@ pub(crate) const TABLE: &[(&str, &str, &str, Needs)] = &[
     ("GET", "/v1/operator/datacenters", "", Read("'operator:read'")),
     ("PUT", "/v1/operator/datacenters/promote", "", Write("'operator:write'")),
     ("PUT", "/v1/operator/datacenters/follow", "", WriteInvalid("'operator:write'")),
+    ("PUT", "/v1/operator/datacenters/expel/dc9", "", WriteInvalid("'operator:write'")),
+    ("PUT", "/v1/operator/datacenters/admit/dc9", "", WriteInvalid("'operator:write'")),
     ("GET", "/v1/operator/snapshots", "", Read("'operator:read'")),
     ("GET", "/v1/operator/usage", "", Read("'operator:read'")),
     ("GET", "/v1/operator/raft/configuration", "", Read("'operator:read'")),
@@ -272,6 +274,7 @@ pub(crate) const TABLE: &[(&str, &str, &str, Needs)] = &[
     ("DELETE", "/v1/operator/keyring", r#"{"Key": ""}"#, WriteInvalid("'keyring:write'")),
     ("GET", "/v1/snapshot", "", Write("'acl:write'")),
     ("PUT", "/v1/snapshot", "x", WriteInvalid("'acl:write'")),
+    ("PUT", "/v1/snapshot/check", "x", WriteInvalid("'acl:write'")),
     // Access control.
     ("GET", "/v1/acl/tokens", "", Read("'acl:read'")),
     ("GET", "/v1/acl/token/00000000-0000-0000-0000-000000000002", "", Read("'acl:read'")),

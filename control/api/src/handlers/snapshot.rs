@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use callboard_cluster::identity::VERSION;
 use callboard_cluster::{Cluster, Restore};
+use callboard_node::replication::RestoreEffect;
 use callboard_proto::CheckStatus;
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::check::SERF_HEALTH;
@@ -23,7 +24,7 @@ use crate::request::body::RequestBody;
 use crate::request::call::Call;
 use crate::request::transfer::{self, PieceReader};
 use crate::response::reply::{self, Failure, Response};
-use crate::route::schema::{Body, MODES};
+use crate::route::schema::{Body, MODES, Value, parameter, schema_of};
 use crate::route::{Host, Mark, Right, Route, get, put};
 
 pub(crate) const ROUTES: &[Route] = &[
@@ -33,9 +34,17 @@ pub(crate) const ROUTES: &[Route] = &[
         .marked(Mark::Archive)
         .needs(Right::Global(Resource::Acl, Level::Write)),
     put("/v1/snapshot", "Replace the registry by the contents of an archive", |call| Box::pin(restore(call)))
+        .with(&[&[parameter("revive", "Callboard: also undo what linked datacenters have revoked since", Value::Flag)]])
         .accepts(Body::Bytes)
         .on(Host::Server)
         .marked(Mark::Archive)
+        .needs(Right::Global(Resource::Acl, Level::Write)),
+    put("/v1/snapshot/check", "Tell what a restore would do to linked datacenters", |call| Box::pin(check(call)))
+        .accepts(Body::Bytes)
+        .returns(schema_of::<RestoreEffect>())
+        .on(Host::Server)
+        .marked(Mark::Archive)
+        .marked(Mark::Extension)
         .needs(Right::Global(Resource::Acl, Level::Write)),
 ];
 
@@ -65,15 +74,37 @@ async fn save(call: &Call<'_>) -> Result<Response, Failure> {
 }
 
 async fn restore(call: &mut Call<'_>) -> Result<Response, Failure> {
+    let revives = call.params.get("revive").is_some_and(|value| matches!(value, "" | "1" | "true"));
+    with_archive(call, move |api, archive| restore_from(api, archive, revives)).await?;
+    Ok(reply::empty())
+}
+
+async fn check(call: &mut Call<'_>) -> Result<Response, Failure> {
+    let effect = with_archive(call, |api, archive| {
+        let mut effect = RestoreEffect::default();
+        snapshot::read(archive, |size, state| {
+            check_size(&api.cluster, size)?;
+            let saved = Registry::read_without_keys(state).map_err(|error| Failure::Refused(error.to_string()))?;
+            effect = api.replication.restore_effect(&saved);
+            Ok::<_, Failure>(())
+        })?;
+        Ok(effect)
+    });
+    Ok(reply::json(&effect.await?, call.pretty()))
+}
+
+async fn with_archive<T: Send + 'static>(
+    call: &mut Call<'_>,
+    work: impl FnOnce(&Api, &mut dyn Read) -> Result<T, Failure> + Send + 'static,
+) -> Result<T, Failure> {
     let api = call.api.shared()?;
     check_size(&api.cluster, call.body.as_ref().and_then(RequestBody::length).unwrap_or(0))?;
     transfer::upload(call.body.as_mut(), |pieces| async move {
-        // The thread outlives a cancelled request, so the restore is always finished or aborted.
-        let done = tokio::task::spawn_blocking(move || restore_from(&api, &mut PieceReader::new(pieces))).await;
+        // The thread outlives a cancelled request, so a restore is always finished or aborted.
+        let done = tokio::task::spawn_blocking(move || work(&api, &mut PieceReader::new(pieces))).await;
         done.map_err(|error| Failure::Refused(format!("processing the archive was interrupted: {error}")))?
     })
-    .await?;
-    Ok(reply::empty())
+    .await
 }
 
 /// A registry can somewhat exceed its quota, which does not count the history, and its snapshot must still be accepted.
@@ -90,7 +121,7 @@ fn check_size(cluster: &Cluster, size: u64) -> Result<(), Failure> {
 }
 
 /// Sends the state to the log while it arrives. It replaces the registry only after the whole archive has been verified.
-fn restore_from(api: &Api, archive: &mut dyn Read) -> Result<(), Failure> {
+fn restore_from(api: &Api, archive: &mut dyn Read, revives: bool) -> Result<(), Failure> {
     let runtime = Handle::current();
     let cluster = &api.cluster;
     let mut begun = None;
@@ -98,10 +129,11 @@ fn restore_from(api: &Api, archive: &mut dyn Read) -> Result<(), Failure> {
         check_size(cluster, size)?;
         let mut piece = next_piece(state)?;
         if !runtime.block_on(cluster.all_read(Registry::commands_to_restore(&piece.0, size), Duration::ZERO)) {
-            let reason = "the snapshot contains secrets of tokens, operators' decisions or more than 1 GiB, which a server of an earlier release cannot read; upgrade all servers first";
+            let reason = "the snapshot contains secrets of tokens, operators' decisions, linked datacenters or more than 1 GiB, which a server of an earlier release cannot read; upgrade all servers first";
             return Err(Failure::BadRequest(reason.to_owned()));
         }
         let restore = begun.insert(runtime.block_on(Restore::begin(cluster, size))?);
+        restore.revives = revives;
         while !piece.0.is_empty() {
             runtime.block_on(restore.add(piece))?;
             piece = next_piece(state)?;

@@ -11,7 +11,7 @@ use callboard_cluster::View;
 use callboard_cluster::acl::Secret;
 use callboard_node::copies::{ALL, CopyView, HEARTBEAT, ServiceCopy};
 use callboard_proto::Index;
-use callboard_proto::api::query::{Consistency, ReadOptions};
+use callboard_proto::api::query::{Consistency, ReadOptions, passing};
 use callboard_registry::Topic;
 use futures_util::StreamExt as _;
 use futures_util::future::join_all;
@@ -107,7 +107,12 @@ impl Read {
         }
         call.view(&self.options).await?;
         self.settle(call).await;
-        let (parts, index) = self.wait(call).await?;
+        let (mut parts, index) = self.wait(call).await?;
+        // As in DNS, instances whose health is unknown are only the last resort.
+        let has_rows = |view: &CopyView, query: &Query| rows(call, view, query).body.trim_ascii() != b"[]";
+        if passing(&call.params)? && parts.iter().any(|(view, query)| view.is_live && has_rows(view, query)) {
+            parts.retain(|(view, _)| view.is_live || *view.datacenter == **call.api.datacenter());
+        }
         let mut response = self.answer(call, &parts, index);
         others.retain(|name| parts.iter().all(|(view, _)| view.datacenter != *name));
         if let Some(names) = HeaderValue::from_str(&others.join(",")).ok().filter(|names| !names.is_empty()) {

@@ -4,15 +4,19 @@ use std::time::Duration;
 
 use callboard_cluster::Error;
 use callboard_cluster::links::{LinkBody, LinkError, whole_body};
+use callboard_proto::Index;
+use callboard_proto::api::config::ConfigShown;
 use callboard_proto::api::meta::TOKEN;
-use callboard_proto::api::query::Consistency;
+use callboard_proto::api::query::{Consistency, escape};
+use callboard_proto::config_entry::ConfigEntry;
 use futures_util::{StreamExt as _, stream};
 use http::header::{ACCEPT, CACHE_CONTROL, CONNECTION, CONTENT_LENGTH, DATE, TRANSFER_ENCODING, USER_AGENT};
-use http::{HeaderMap, HeaderValue, Request, StatusCode};
+use http::{HeaderMap, HeaderValue, Method, Request, StatusCode};
 use http_body_util::BodyExt as _;
 use tokio::time::timeout;
 
 use crate::api::Api;
+use crate::guard::input::index;
 use crate::request::call::{Call, GO_CLIENT};
 use crate::request::transfer;
 use crate::response::body::ResponseBody;
@@ -77,14 +81,19 @@ pub(crate) async fn to_datacenter(
 pub(crate) async fn to_primary(call: &mut Call<'_>, route: &Route, target: &str) -> Result<Response, Failure> {
     let api = call.api;
     let primary = api.links.primary();
-    if call.params.filled("cas").is_some_and(|index| index != "0") {
-        let text = format!("each datacenter has its own indexes; for cas, read and write with dc={primary}");
-        return Err(Failure::BadRequest(text));
-    }
-    if api.cluster.registry().primary().is_none() {
+    let is_behind = api.replication.status().failure.is_some() && route.writes();
+    if api.cluster.registry().primary().is_none() || is_behind {
         // Otherwise the write would succeed without any effect here.
         api.replication.check().await.map_err(Failure::Refused)?;
     }
+    let target = &match call.params.filled("cas").map(|text| index("cas", text)).transpose()? {
+        None | Some(Index::ZERO) => target.to_owned(),
+        Some(seen) => {
+            let others: Vec<&str> = call.query.split('&').filter(|pair| !pair.starts_with("cas=")).collect();
+            let path = target.split('?').next().unwrap_or_default();
+            format!("{path}?cas={}&{}", index_at_primary(call, route, &primary, seen).await?, others.join("&"))
+        }
+    };
     let mut head = head(call, route, target)?;
     head.headers_mut().insert(FOR_PRIMARY, HeaderValue::from_static("1"));
     let mut response = send(call, route, Some(&primary), head).await?;
@@ -93,6 +102,26 @@ pub(crate) async fn to_primary(call: &mut Call<'_>, route: &Route, target: &str)
         api.replication.caught_up(index).await;
     }
     Ok(response)
+}
+
+/// Each datacenter has its own indexes. Returns that of a config entry in the primary, if it is `seen` here and the
+/// entries are equal, and otherwise one that fails the condition.
+async fn index_at_primary(call: &mut Call<'_>, route: &Route, primary: &str, seen: Index) -> Result<Index, Failure> {
+    const NEVER: Index = Index(u64::MAX);
+    let named = match call.rest.split_once('/') {
+        Some((kind, name)) => kind.parse().ok().map(|kind| (kind, name.to_owned())),
+        None => {
+            ConfigEntry::decode(&call.body(BODY_MAX).await?).ok().map(|entry| (entry.kind(), entry.name().to_owned()))
+        }
+    };
+    let own = named.and_then(|(kind, name)| call.api.cluster.registry().config(kind, &name).cloned());
+    let Some(own) = own.filter(|own| own.modified == seen) else { return Ok(NEVER) };
+    let mut read = head(call, route, &format!("/v1/config/{}/{}", own.entry.kind(), escape(own.entry.name())))?;
+    *read.method_mut() = Method::GET;
+    let response = call.api.links.fetch(primary, read.map(|()| whole_body(""))).await;
+    let response = response.map_err(|error| Failure::Refused(error.to_string()))?;
+    let theirs = serde_json::from_slice::<ConfigShown>(response.body()).ok();
+    Ok(theirs.filter(|theirs| theirs.entry == *own.entry).map_or(NEVER, |theirs| theirs.modify_index))
 }
 
 /// Sends a request once: over the link to a datacenter, or else to the leader.

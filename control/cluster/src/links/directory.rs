@@ -31,6 +31,9 @@ pub(super) struct Record {
     /// None after an operator has removed it.
     pub(super) servers: Vec<WanServer>,
     pub(super) version: u64,
+    /// Whether all its servers prove the gossip key. Those of release 0.3.1 cannot.
+    #[serde(default)]
+    pub(super) proves_key: bool,
 }
 
 impl Record {
@@ -81,8 +84,10 @@ impl Directory {
         // A server that has not joined its cluster yet knows less than the others have told.
         let is_informed = !stated.cluster.is_empty() || known.cluster.is_empty() || known.servers.is_empty();
         if is_informed && (&known.cluster, &known.servers) != (&stated.cluster, &stated.servers) {
-            *known = Record { version: known.version.saturating_add(1), ..stated.clone() };
+            *known =
+                Record { version: known.version.saturating_add(1), proves_key: known.proves_key, ..stated.clone() };
         }
+        known.proves_key |= stated.proves_key;
         Ok(())
     }
 
@@ -91,7 +96,8 @@ impl Directory {
         for (name, heard) in other.0.iter().filter(|(name, _)| *name != own && is_name(name)) {
             let is_newer = |known: &Record| heard.version > known.version && !known.is_rival(heard);
             if self.has_room_for(name) && self.0.get(name).is_none_or(is_newer) {
-                self.0.insert(name.clone(), heard.clone());
+                let proves_key = heard.proves_key || self.get(name).is_some_and(|known| known.proves_key);
+                self.0.insert(name.clone(), Record { proves_key, ..heard.clone() });
             }
         }
     }

@@ -1,5 +1,6 @@
 //! What two servers tell each other, and whether they may be linked.
 
+use callboard_proto::text::Text;
 use serde::{Deserialize, Serialize};
 
 use super::directory::{Directory, Record, is_name};
@@ -21,6 +22,12 @@ pub(super) struct Greeting {
     pub(super) access_control: bool,
     pub(super) primary: Claim,
     pub(super) others: Directory,
+    /// A digest of the sender's name with each of its gossip keys; none with TLS.
+    #[serde(default)]
+    pub(super) key_proofs: Vec<Text>,
+    /// Whether the sender replicates the primary, or why not; none from the primary.
+    #[serde(default)]
+    pub(super) following: Option<Result<(), String>>,
 }
 
 impl Greeting {

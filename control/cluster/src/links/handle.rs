@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use callboard_proto::text::Text;
-use callboard_registry::PrimaryRow;
+use callboard_registry::{FactKey, PrimaryRow, RISING_INDEX_COMMANDS};
 use http::{Request, Response};
 use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 use hyper::body::Incoming;
@@ -22,6 +22,7 @@ use super::connection::{LinkBody, Sender};
 use super::directory::{Directory, Record, WanServer};
 use super::greeting::Greeting;
 use super::primary::Claim;
+use crate::acl::digest;
 use crate::gossip::MemberStatus;
 use crate::handle::Cluster;
 use crate::rpc::caller::Role;
@@ -98,6 +99,8 @@ pub struct LinkStatus {
     pub leaderless: Option<Duration>,
     /// Why the link is down.
     pub error: Option<String>,
+    /// Whether it replicates the primary, or why not, if the link is up and it tells.
+    pub following: Option<Result<(), String>>,
 }
 
 /// The state of one link. Without a sender and an error, it is being connected.
@@ -107,13 +110,22 @@ pub(super) struct Link {
     pub(super) round_trip: Option<Duration>,
     pub(super) heard: Option<Instant>,
     pub(super) leaderless_since: Option<Instant>,
+    pub(super) following: Option<Result<(), String>>,
     requests: Arc<Semaphore>,
 }
 
 impl Default for Link {
     fn default() -> Self {
         let requests = Arc::new(Semaphore::new(REQUESTS_MAX));
-        Self { sender: None, error: None, round_trip: None, heard: None, leaderless_since: None, requests }
+        Self {
+            sender: None,
+            error: None,
+            round_trip: None,
+            heard: None,
+            leaderless_since: None,
+            following: None,
+            requests,
+        }
     }
 }
 
@@ -131,6 +143,7 @@ pub(super) struct Shared {
     advertised: Mutex<BTreeMap<String, IpAddr>>,
     /// The latest promotion that another server has told of.
     promotion: Mutex<Option<PrimaryRow>>,
+    following: Mutex<Option<Result<(), String>>>,
 }
 
 impl Links {
@@ -152,6 +165,7 @@ impl Links {
             changed,
             advertised,
             promotion: Mutex::default(),
+            following: Mutex::default(),
         }))
     }
 
@@ -171,7 +185,25 @@ impl Links {
     #[must_use]
     pub fn primary_row(&self) -> Option<PrimaryRow> {
         let stored = self.0.cluster.registry().primary()?.clone();
-        Some(self.0.promotion.lock().clone().filter(|heard| heard.outranks(&stored)).unwrap_or(stored))
+        Some(
+            self.0
+                .promotion
+                .lock()
+                .clone()
+                .filter(|heard| heard.outranks(&stored) && !self.is_expelled(&heard.datacenter))
+                .unwrap_or(stored),
+        )
+    }
+
+    /// Whether an operator has expelled another datacenter.
+    #[must_use]
+    pub fn is_expelled(&self, datacenter: &str) -> bool {
+        datacenter != self.own() && self.0.cluster.registry().federation().holds(&FactKey::Expelled(datacenter.into()))
+    }
+
+    /// Tells other datacenters whether this one replicates the primary.
+    pub fn state_following(&self, following: Option<Result<(), String>>) {
+        *self.0.following.lock() = following;
     }
 
     /// The servers of this datacenter.
@@ -199,7 +231,8 @@ impl Links {
     /// Another datacenter by its lower-case name; none if it is unknown.
     #[must_use]
     pub fn status(&self, datacenter: &str) -> Option<LinkStatus> {
-        let Record { cluster, servers, .. } = self.0.directory.borrow().get(datacenter)?.clone();
+        let Record { cluster, servers, .. } =
+            self.0.directory.borrow().get(datacenter).filter(|_| !self.is_expelled(datacenter))?.clone();
         Some(self.with_link(datacenter, |link| LinkStatus {
             datacenter: datacenter.to_owned(),
             cluster,
@@ -209,6 +242,7 @@ impl Links {
             last_contact: link.heard.map(|at| at.elapsed()),
             leaderless: link.leaderless_since.map(|at| at.elapsed()),
             error: link.error.clone(),
+            following: link.sender.as_ref().and(link.following.clone()),
         }))
     }
 
@@ -226,7 +260,12 @@ impl Links {
     pub async fn send(&self, datacenter: &str, request: Request<LinkBody>) -> Result<Response<Incoming>, LinkError> {
         let (mut changed, deadline) = (self.subscribe(), Instant::now() + SILENCE_MAX);
         let (sender, requests) = loop {
-            self.0.directory.borrow().get(datacenter).ok_or(LinkError::Unknown)?;
+            self.0
+                .directory
+                .borrow()
+                .get(datacenter)
+                .filter(|_| !self.is_expelled(datacenter))
+                .ok_or(LinkError::Unknown)?;
             let state = |link: &mut Link| (link.sender.clone(), link.error.is_some(), link.requests.clone());
             match self.with_link(datacenter, state) {
                 (Some((_, sender)), _, requests) => break (sender, requests),
@@ -266,7 +305,14 @@ impl Links {
         Greeting {
             datacenter: self.own().to_owned(),
             node: cluster.local_member().name.clone(),
-            own: Record { cluster: cluster.id(), servers: self.own_servers(), version: 0 },
+            own: Record {
+                cluster: cluster.id(),
+                servers: self.own_servers(),
+                version: 0,
+                proves_key: cluster.all_read_now(RISING_INDEX_COMMANDS),
+            },
+            key_proofs: self.key_proofs(self.own(), &cluster.local_member().name),
+            following: self.0.following.lock().clone(),
             has_leader: !cluster.leader_address().is_empty(),
             access_control: self.0.options.access_control,
             primary: self
@@ -276,6 +322,31 @@ impl Links {
         }
     }
 
+    /// With TLS, the certificates show who may link, and each datacenter can have a gossip key of its own.
+    fn key_proofs(&self, datacenter: &str, node: &str) -> Vec<Text> {
+        let keys = self.0.cluster.gossip().keyring().list().into_iter().filter(|_| self.0.options.tls.is_none());
+        keys.map(|key| digest(&("link", datacenter, node, key))).collect()
+    }
+
+    /// Returns whether a greeting proves a gossip key. Those that were linked before links did so need none.
+    fn check_key(&self, theirs: &Greeting) -> Result<bool, String> {
+        let expected = self.key_proofs(&theirs.datacenter, &theirs.node);
+        let is_proven = expected.iter().any(|proof| theirs.key_proofs.contains(proof));
+        let is_exempt = || {
+            if theirs.datacenter == self.own() {
+                return !self.0.cluster.all_read_now(RISING_INDEX_COMMANDS);
+            }
+            let directory = self.0.directory.borrow();
+            directory
+                .get(&theirs.datacenter)
+                .is_some_and(|known| !known.proves_key && known.cluster == theirs.own.cluster)
+        };
+        if is_proven || expected.is_empty() || is_exempt() {
+            return Ok(is_proven);
+        }
+        Err(format!("{:?} has no gossip key of {}; a link needs a common key, or TLS", theirs.node, self.own()))
+    }
+
     /// Checks the greeting of another server, and learns from it.
     pub(super) fn hear(&self, theirs: &Greeting, certificate: Option<&CertificateDer<'_>>) -> Result<(), String> {
         let name = format!("server.{}.{}", theirs.datacenter, self.0.options.domain);
@@ -283,9 +354,19 @@ impl Links {
         if self.0.options.tls.is_some() && !is_server() {
             return Err(format!("{:?} has no certificate for {name:?}", theirs.node));
         }
+        if self.is_expelled(&theirs.datacenter) {
+            let name = &theirs.datacenter;
+            return Err(format!(
+                "{name} is expelled; to undo that, run in {}: callboard operator datacenter admit {name}",
+                self.own()
+            ));
+        }
+        let stated = Record { proves_key: self.check_key(theirs)? && theirs.own.proves_key, ..theirs.own.clone() };
         let rows = self.primary_row().and_then(|own| Some((theirs.primary.verified(&own)?, own)));
         self.greeting().admits(theirs, rows.is_some())?;
-        if let Some((heard, _)) = rows.filter(|(heard, own)| heard.outranks(own)) {
+        if let Some((heard, _)) =
+            rows.filter(|(heard, own)| heard.outranks(own) && !self.is_expelled(&heard.datacenter))
+        {
             *self.0.promotion.lock() = Some(heard);
             self.0.changed.send_replace(());
         }
@@ -300,7 +381,7 @@ impl Links {
         let mut met = Ok(());
         self.0.directory.send_if_modified(|directory| {
             let before = directory.clone();
-            met = if is_sibling { Ok(()) } else { directory.meet(&theirs.datacenter, &theirs.own) };
+            met = if is_sibling { Ok(()) } else { directory.meet(&theirs.datacenter, &stated) };
             if met.is_ok() {
                 directory.merge(&theirs.others, self.own());
             }

@@ -4,15 +4,18 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use bytes::Bytes;
+use callboard_registry::Topic;
 use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
+use http::Request;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, info, warn};
 
-use super::connection::{Cause, Connection};
+use super::connection::{Cause, Connection, whole_body};
 use super::greeting::Greeting;
 use super::handle::{Links, SILENCE_MAX};
 use crate::gossip::join::resolve;
@@ -78,9 +81,11 @@ impl Links {
         let (mut changes, mut tasks) = (self.0.directory.subscribe(), BTreeMap::new());
         loop {
             let directory = changes.borrow_and_update().clone();
-            tasks.retain(|name: &String, _| directory.get(name).is_some());
-            self.0.links.lock().retain(|name, _| directory.get(name).is_some());
-            for (name, _) in directory.present() {
+            let names = || directory.present().map(|(name, _)| name).filter(|name| !self.is_expelled(name));
+            let linked: Vec<&String> = names().collect();
+            tasks.retain(|name: &String, _| linked.contains(&name));
+            self.0.links.lock().retain(|name, _| linked.contains(&name));
+            for &name in &linked {
                 tasks.entry(name.clone()).or_insert_with(|| {
                     let removed = CancellationToken::new();
                     tokio::spawn(removed.clone().run_until_cancelled_owned(self.clone().keep(name.clone())));
@@ -95,7 +100,38 @@ impl Links {
                 warn!(file = %file.display(), %error, "could not store the known datacenters");
             }
             // `self` keeps the channel open.
-            let _ = changes.changed().await;
+            tokio::select! {
+                _ = changes.changed() => {}
+                () = self.until_facts(|| names().ne(linked.iter().copied())) => {}
+            }
+        }
+    }
+
+    /// Waits for a condition that depends on which datacenters are expelled.
+    pub(super) async fn until_facts(&self, holds: impl Fn() -> bool) {
+        let mut facts = self.0.cluster.hub().subscribe(&[Topic::Primary]);
+        while !holds() {
+            facts.changed().await;
+        }
+    }
+
+    fn siblings(&self) -> Vec<SocketAddr> {
+        let members = self.0.cluster.members();
+        let servers = members.iter().filter(|member| member.is_up() && member.info.is_server());
+        let others = servers.filter(|member| member.info.raft_id != self.0.cluster.node_id());
+        others.map(|member| SocketAddr::new(member.info.gossip.ip(), member.info.wan_port)).collect()
+    }
+
+    /// Sends a message once to the other servers of this datacenter. The caller repeats it from time to time.
+    pub async fn tell_siblings(&self, path: &str, body: Bytes) {
+        let body = &body;
+        let tell = |address| async move {
+            let (connection, _) = self.connect(address).await?;
+            let request = Request::post(path).body(whole_body(body.clone())).map_err(|error| error.to_string())?;
+            in_time(address, connection.sender.clone().send(request)).await.map(drop)
+        };
+        for reason in join_all(self.siblings().into_iter().map(tell)).await.into_iter().filter_map(Result::err) {
+            debug!(path, reason, "could not reach a server of this datacenter");
         }
     }
 
@@ -104,11 +140,8 @@ impl Links {
         // A single datacenter sleeps here.
         let _ = directory.wait_for(|directory| directory.present().next().is_some()).await;
         loop {
-            let list = members.borrow_and_update().clone();
-            let siblings = list.iter().filter(|member| member.is_up() && member.info.is_server());
-            let siblings = siblings.filter(|member| member.info.raft_id != self.0.cluster.node_id());
-            let greeted =
-                siblings.map(|member| self.connect(SocketAddr::new(member.info.gossip.ip(), member.info.wan_port)));
+            members.mark_unchanged();
+            let greeted = self.siblings().into_iter().map(|address| self.connect(address));
             for reason in join_all(greeted).await.into_iter().filter_map(Result::err) {
                 debug!(reason, "could not tell a server of this datacenter about the others");
             }
@@ -216,6 +249,7 @@ impl Links {
             self.with_link(datacenter, |link| {
                 link.round_trip = Some((link.round_trip.unwrap_or(begun.elapsed()) * 7 + begun.elapsed()) / 8);
                 link.heard = Some(Instant::now());
+                link.following = theirs.following;
                 link.leaderless_since = link.leaderless_since.or(link.heard).filter(|_| !theirs.has_leader);
             });
             if tokio::time::timeout_at(begun + INTERVAL, connection.closed.cancelled()).await.is_ok() {

@@ -104,7 +104,10 @@ impl Port {
             certificate = secured.get_ref().1.peer_certificates().and_then(<[_]>::first).cloned();
             stream = Box::new(secured);
         }
-        let (datacenter, mut greetings) = watch::channel(None);
+        let (datacenter, mut greetings) = watch::channel(None::<String>);
+        let links = self.links.clone();
+        let greeted = greetings.clone();
+        let expelled = links.until_facts(|| greeted.borrow().as_deref().is_some_and(|name| links.is_expelled(name)));
         let caller = Arc::new(Caller { address, certificate, datacenter });
         let service = service_fn(move |request| {
             let (port, caller) = (self.clone(), caller.clone());
@@ -124,6 +127,7 @@ impl Port {
         };
         tokio::select! {
             served = builder.serve_connection(TokioIo::new(stream), service) => Ok(served?),
+            () = expelled => Err("its datacenter is expelled".into()),
             () = quiet => Err("it sends no greetings".into()),
         }
     }

@@ -21,6 +21,8 @@ pub struct Restore {
     cluster: Cluster,
     id: Text,
     offset: u64,
+    /// Whether what linked datacenters have revoked since the state was saved becomes valid again.
+    pub revives: bool,
     /// The last piece is held back: servers discard an incomplete state, which is how a restore is aborted.
     held: Option<Piece>,
 }
@@ -47,7 +49,7 @@ impl Restore {
     /// See [`Error`]. Nothing was replaced.
     pub async fn begin(cluster: &Cluster, size: u64) -> Result<Restore, Error> {
         let id = Text::from(uuid::Uuid::new_v4().to_string());
-        let restore = Restore { cluster: cluster.clone(), id: id.clone(), offset: 0, held: None };
+        let restore = Restore { cluster: cluster.clone(), id: id.clone(), offset: 0, revives: false, held: None };
         restore.step(RestoreCommand::Begin { id, size }).await?;
         Ok(restore)
     }
@@ -71,7 +73,10 @@ impl Restore {
         self.send_held().await?;
         let generation = self.cluster.registry().restore_generation();
         let id = self.id.clone();
-        let finish = if self.cluster.all_read_now(RISING_INDEX_COMMANDS) {
+        let is_federated = self.cluster.registry().federation().is_on();
+        let finish = if is_federated && self.revives {
+            RestoreCommand::FinishReviving { id }
+        } else if is_federated || self.cluster.all_read_now(RISING_INDEX_COMMANDS) {
             RestoreCommand::FinishAbove { id }
         } else {
             warn!(

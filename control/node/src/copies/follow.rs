@@ -10,7 +10,7 @@ use callboard_proto::api::query::escape;
 use http::Request;
 use http_body_util::BodyExt as _;
 use tokio::time::timeout;
-use tracing::debug;
+use tracing::warn;
 
 use super::copy::{Content, ServiceCopy};
 use super::update::{HEARTBEAT, PATH, PROOF, Update};
@@ -25,8 +25,9 @@ pub(super) async fn follow(copy: &ServiceCopy, links: &Links) {
         let error = Some(error.to_string());
         copy.state.send_if_modified(|state| {
             let is_news = state.error.is_none();
-            if is_news {
-                debug!(datacenter = copy.datacenter, service = %copy.service, error, "a copy is not updated");
+            // A link that is down has a line of its own.
+            if is_news && links.status(&copy.datacenter).is_some_and(|link| link.connected.is_some()) {
+                warn!(datacenter = copy.datacenter, service = %copy.service, error, "a copy is not updated");
             }
             (state.is_live, state.error) = (false, error);
             is_news

@@ -34,6 +34,8 @@ pub(super) struct Shared {
     folder: Option<PathBuf>,
     pub(super) stop: CancellationToken,
     pub(super) entries: Mutex<Entries>,
+    /// Signals that a reader of this server has begun a copy.
+    pub(super) begun: tokio::sync::Notify,
     /// Access control as each origin has it.
     origins: Mutex<HashMap<(String, AccessRules), Arc<Acl>>>,
 }
@@ -86,6 +88,7 @@ impl Copies {
             folder,
             stop,
             entries: Mutex::default(),
+            begun: tokio::sync::Notify::new(),
             origins: Mutex::default(),
         }));
         for copy in saved {
@@ -140,6 +143,18 @@ impl Copies {
         }
         (may_begin() && self.make_room(&mut entries))
             .then(|| self.start(&mut entries, ServiceCopy::new(datacenter, service)))
+            .inspect(|_| self.0.begun.notify_one())
+    }
+
+    /// Keeps a copy that was last read at another server at this time.
+    pub(super) fn adopt(&self, datacenter: &str, service: &ServiceName, read: SystemTime) {
+        let mut entries = self.0.entries.lock();
+        if let Some(Entry { copy, .. }) = entries.get(&(datacenter.to_owned(), service.folded())) {
+            let mut last_read = copy.last_read.lock();
+            *last_read = read.max(*last_read);
+        } else if self.0.links.status(datacenter).is_some() && self.make_room(&mut entries) {
+            *self.start(&mut entries, ServiceCopy::new(datacenter, service)).last_read.lock() = read;
+        }
     }
 
     /// Empty copies go first, so that lookups of invented names displace no service.

@@ -9,6 +9,7 @@ mod failover;
 mod follow;
 mod handle;
 mod origin;
+mod siblings;
 mod stored;
 mod update;
 mod upkeep;

@@ -21,30 +21,36 @@ impl Copies {
     /// Runs until the node stops.
     pub fn run(self) -> BoxFuture<'static, ()> {
         Box::pin(async move {
-            let mut rules =
-                self.0.cluster.hub().subscribe(&[Topic::Queries, Topic::Config(EntryKind::ServiceResolver)]);
-            let mut links = self.links().subscribe();
-            loop {
-                let known = self.datacenters();
-                let named = named(&self.0.cluster.registry(), self.links().own(), &known).into_iter();
-                let _held: Vec<_> = named
-                    .filter_map(|(datacenter, service)| self.follow(&datacenter, &ServiceName::parse(&service).ok()?))
-                    .collect();
-                let is_over = |_: &_, entry: &mut Entry| {
-                    let retention = if entry.copy.state.borrow().instances() > 0 { RETENTION } else { EMPTY_RETENTION };
-                    let is_unread =
-                        !entry.is_held() && entry.copy.last_read.lock().elapsed().is_ok_and(|time| time > retention);
-                    is_unread || self.links().status(&entry.copy.datacenter).is_none()
-                };
-                self.0.entries.lock().extract_if(.., is_over).for_each(|(_, entry)| self.discard(&entry));
-                tokio::select! {
-                    () = self.0.stop.cancelled() => return,
-                    _ = links.changed() => {}
-                    () = rules.changed(), if !known.is_empty() => {}
-                    () = tokio::time::sleep(SWEEP), if !known.is_empty() => {}
-                }
+            tokio::select! {
+                () = self.keep() => {}
+                () = self.inform_siblings() => {}
             }
         })
+    }
+
+    async fn keep(&self) {
+        let mut rules = self.0.cluster.hub().subscribe(&[Topic::Queries, Topic::Config(EntryKind::ServiceResolver)]);
+        let mut links = self.links().subscribe();
+        loop {
+            let known = self.datacenters();
+            let named = named(&self.0.cluster.registry(), self.links().own(), &known).into_iter();
+            let _held: Vec<_> = named
+                .filter_map(|(datacenter, service)| self.follow(&datacenter, &ServiceName::parse(&service).ok()?))
+                .collect();
+            let is_over = |_: &_, entry: &mut Entry| {
+                let retention = if entry.copy.state.borrow().instances() > 0 { RETENTION } else { EMPTY_RETENTION };
+                let is_unread =
+                    !entry.is_held() && entry.copy.last_read.lock().elapsed().is_ok_and(|time| time > retention);
+                is_unread || self.links().status(&entry.copy.datacenter).is_none()
+            };
+            self.0.entries.lock().extract_if(.., is_over).for_each(|(_, entry)| self.discard(&entry));
+            tokio::select! {
+                () = self.0.stop.cancelled() => return,
+                _ = links.changed() => {}
+                () = rules.changed(), if !known.is_empty() => {}
+                () = tokio::time::sleep(SWEEP), if !known.is_empty() => {}
+            }
+        }
     }
 }
 

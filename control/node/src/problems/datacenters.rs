@@ -36,6 +36,15 @@ pub(super) fn judge(report: &mut Report, seen: &Sight<Vec<DatacenterReport>>) {
             let text = format!("{} behind {}: {error}", age(lag), row.name);
             report.add((Severity::Critical, Kind::Replication), "replication", text, remedy);
         }
+        if let Some(error) = row.following.as_ref().and_then(|following| following.error.as_ref()) {
+            let remedy = format!("act there: callboard operator datacenter follow -datacenter {}", row.name);
+            report.add(
+                (Severity::Critical, Kind::Replication),
+                format!("replication to {}", row.name),
+                error.clone(),
+                &*remedy,
+            );
+        }
         report.datacenters.push(row.clone());
     }
 }
@@ -47,7 +56,7 @@ fn link_problem(row: &DatacenterReport) -> Option<(Severity, String, &'static st
             let remedy = match row.servers {
                 0 => "name its servers in retry_join_wan; callboard join -wan ADDRESS shows why a join fails",
                 _ => {
-                    "start its servers, and open their port 8302 (TCP); if they are gone: callboard force-leave -wan NODE.DATACENTER"
+                    "start its servers, and open their port 8302 (TCP); if they are gone: callboard operator datacenter expel NAME"
                 }
             };
             (Severity::Critical, format!("the link is down: {}", link.error.as_deref().unwrap_or_default()), remedy)

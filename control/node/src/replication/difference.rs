@@ -19,17 +19,21 @@ fn hash(value: &impl Serialize) -> u64 {
     XxHash3_64::oneshot(&postcard::to_allocvec(value).expect("rows are plain data and always encode"))
 }
 
-fn bucket(key: &GlobalKey) -> u8 {
+pub(super) fn bucket(key: &impl Serialize) -> u8 {
     hash(key).to_le_bytes()[0]
 }
 
-pub(super) fn hashes(rows: &Rows) -> Hashes {
+pub(super) fn hashes(rows: impl IntoIterator<Item = (impl Serialize, impl Serialize)>) -> Hashes {
     let mut sums = Hashes::new();
     for (key, row) in rows {
-        let sum = sums.entry(bucket(key)).or_default();
-        *sum = sum.wrapping_add(hash(row));
+        let sum = sums.entry(bucket(&key)).or_default();
+        *sum = sum.wrapping_add(hash(&row));
     }
     sums
+}
+
+pub(super) fn differing(ours: &Hashes, theirs: &Hashes) -> BTreeSet<u8> {
+    (0..=u8::MAX).filter(|bucket| ours.get(bucket) != theirs.get(bucket)).collect()
 }
 
 /// The buckets that differ, with all that the primary has in them.
@@ -41,8 +45,7 @@ pub(super) struct Difference {
 
 impl Difference {
     pub(super) fn new(mut rows: Rows, theirs: &Hashes) -> Difference {
-        let ours = hashes(&rows);
-        let buckets: BTreeSet<u8> = (0..=u8::MAX).filter(|bucket| ours.get(bucket) != theirs.get(bucket)).collect();
+        let buckets = differing(&hashes(&rows), theirs);
         rows.retain(|key, _| buckets.contains(&bucket(key)));
         Difference { buckets, rows }
     }

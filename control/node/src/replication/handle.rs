@@ -7,7 +7,7 @@ use callboard_cluster::Cluster;
 use callboard_cluster::acl::Acl;
 use callboard_cluster::links::Links;
 use callboard_proto::Index;
-use callboard_registry::{Command, Outcome, PrimaryRow, REPLICATION_COMMANDS, Replicate, Topic};
+use callboard_registry::{Author, Command, Outcome, PrimaryRow, REPLICATION_COMMANDS, Replicate, Topic};
 use parking_lot::Mutex;
 
 use crate::connect::Authority;
@@ -80,9 +80,24 @@ impl Replication {
         {
             return Err(format!("the policies, roles and config entries to replicate exceed {WRITE_MAX} bytes"));
         }
-        match self.cluster.propose(Command::Replicate(Box::new(write))).await.map_err(|error| error.to_string())? {
+        // The versions of config entries are needed here after a promotion.
+        let description = format!("replication from {}", write.primary.datacenter).into();
+        let author = Author { time: callboard_cluster::acl::now(), description, ..Author::default() };
+        let author = self.cluster.registry().history_limits().is_enabled().then(|| Arc::new(author));
+        match self
+            .cluster
+            .propose(Command::Replicate(Box::new(write)).by(author))
+            .await
+            .map_err(|error| error.to_string())?
+        {
             Outcome::Conflict => Err("the primary has changed, or later entries have arrived".to_owned()),
             _ => Ok(()),
         }
     }
+}
+
+/// The row of a federation that has no other member yet.
+pub(super) fn new_federation(primary: &str) -> PrimaryRow {
+    let federation = callboard_registry::Hidden::new(&uuid::Uuid::new_v4().to_string());
+    PrimaryRow { datacenter: primary.into(), federation, ..PrimaryRow::default() }
 }

@@ -1,8 +1,11 @@
 //! The messages between a secondary and the primary, in postcard. Later releases may append fields.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use callboard_registry::{Hidden, PrimaryRow};
+use callboard_proto::text::Text;
+use callboard_registry::{Fact, FactKey, Hidden, PrimaryRow};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::difference::{Difference, Hashes};
@@ -33,3 +36,27 @@ pub(super) struct Ask {
 
 /// The row that the secondary has once it has applied the difference, or why it gets none.
 pub(super) type Answer = Result<(PrimaryRow, Difference), String>;
+
+/// Follows an [`Ask`] of a datacenter that records facts.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct FactsAsk {
+    pub(super) hashes: Hashes,
+    /// Facts that the primary's last response lacked.
+    pub(super) offered: Vec<(FactKey, Fact)>,
+}
+
+/// Follows the [`Answer`] to it, if the primary records facts too.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct FactsAnswer {
+    /// The buckets that differ, and the primary's facts in them.
+    pub(super) buckets: BTreeSet<u8>,
+    pub(super) facts: BTreeMap<FactKey, Fact>,
+    /// The id of its last restore.
+    pub(super) restored: Text,
+}
+
+/// Decodes a message, and the part that release 0.3.1 does not send.
+pub(super) fn decode<T: DeserializeOwned, U: DeserializeOwned>(bytes: &[u8]) -> postcard::Result<(T, Option<U>)> {
+    let (message, rest) = postcard::take_from_bytes(bytes)?;
+    Ok((message, if rest.is_empty() { None } else { postcard::from_bytes(rest)? }))
+}

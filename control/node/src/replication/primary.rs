@@ -9,20 +9,21 @@ use callboard_proto::Index;
 use callboard_proto::acl::{Level, Resource};
 use callboard_proto::api::query::Consistency;
 use callboard_proto::config_entry::EntryKind;
-use callboard_registry::{Hidden, PrimaryRow, Registry, Topic};
+use callboard_registry::{FactKey, PrimaryRow, Registry, Topic};
 use http::{Request, Response};
 use http_body_util::{BodyExt as _, Limited};
 use hyper::body::Incoming;
 use tokio::time::Instant;
-use tracing::info;
+use tracing::{info, warn};
 
 use super::difference::Difference;
-use super::handle::Replication;
-use super::message::{Answer, Ask, PATH, Purpose, WAIT};
+use super::facts::describe;
+use super::handle::{Replication, new_federation};
+use super::message::{Answer, Ask, FactsAnswer, FactsAsk, PATH, Purpose, WAIT, decode};
 use crate::connect;
 
 /// The largest request, in bytes.
-const ASK_MAX: usize = 64 * 1024;
+const ASK_MAX: usize = 2 * 1024 * 1024;
 /// How long changes are collected for one response.
 const GATHER: Duration = Duration::from_millis(10);
 
@@ -34,9 +35,13 @@ impl LinkHandler for Replication {
     fn answer_link(&self, datacenter: String, request: Request<Incoming>) -> AgentResponse<'_> {
         Box::pin(async move {
             let body = Limited::new(request.into_body(), ASK_MAX).collect().await.ok();
-            let answer = match body.and_then(|body| postcard::from_bytes(&body.to_bytes()).ok()) {
-                Some(ask) => self.answer(&datacenter, ask).await,
+            let answer = match body.and_then(|body| decode(&body.to_bytes()).ok()) {
+                Some((ask, facts)) => self.answer(&datacenter, ask, facts).await,
                 None => Err("the request cannot be read".to_owned()),
+            };
+            let answer: (Answer, _) = match answer {
+                Ok((row, difference, facts)) => (Ok((row, difference)), facts),
+                Err(reason) => (Err(reason), None),
             };
             Response::new(whole_body(postcard::to_allocvec(&answer).expect("rows are plain data and always encode")))
         })
@@ -44,7 +49,12 @@ impl LinkHandler for Replication {
 }
 
 impl Replication {
-    async fn answer(&self, secondary: &str, ask: Ask) -> Answer {
+    async fn answer(
+        &self,
+        secondary: &str,
+        ask: Ask,
+        mut facts: Option<FactsAsk>,
+    ) -> Result<(PrimaryRow, Difference, Option<FactsAnswer>), String> {
         let topics = EntryKind::ALL.into_iter().map(Topic::Config).chain(Topic::PERMISSIONS);
         let mut changes =
             self.cluster.hub().subscribe(&topics.chain([Topic::CaRoots, Topic::Primary]).collect::<Vec<_>>());
@@ -52,9 +62,22 @@ impl Replication {
         loop {
             // A lagging server would bring back what was deleted.
             let view = self.cluster.query(Consistency::Leader).await.map_err(|error| error.to_string())?;
-            self.permit(&view.registry, &ask)?;
+            self.permit(&view.registry, secondary, &ask)?;
             drop(view);
             let mut row = self.found_federation().await?;
+            self.note([FactKey::Admitted(secondary.into()), FactKey::WasPrimary(self.links.own().into())]).await?;
+            if let Some(facts) = facts.as_mut().filter(|_| is_member(&row, &ask)) {
+                for (key, _) in
+                    facts.offered.iter().filter(|(key, fact)| fact.holds && !self.cluster.registry().is_in_effect(key))
+                {
+                    warn!(
+                        from = secondary,
+                        change = describe(key),
+                        "applying a revocation that this primary had missed"
+                    );
+                }
+                self.merge(std::mem::take(&mut facts.offered)).await?;
+            }
             if ask.purpose == Purpose::Succeed {
                 let successor = PrimaryRow {
                     datacenter: secondary.into(),
@@ -68,18 +91,29 @@ impl Replication {
             let registry = self.cluster.registry();
             row.replicated = registry.global_index();
             let difference = Difference::new(registry.global_rows(), &ask.hashes);
+            let asked = facts.as_ref().filter(|_| registry.federation().is_on());
+            let facts = asked.map(|asked| FactsAnswer::new(registry.federation(), &asked.hashes));
             drop(registry);
-            let waits = ask.purpose == Purpose::Wait && difference.is_empty() && ask.known.as_ref() == Some(&row);
+            let is_equal = difference.is_empty() && facts.as_ref().is_none_or(|facts| facts.buckets.is_empty());
+            let waits = ask.purpose == Purpose::Wait && is_equal && ask.known.as_ref() == Some(&row);
             if !waits || tokio::time::timeout_at(deadline, changes.changed()).await.is_err() {
-                return Ok((row, difference));
+                return Ok((row, difference, facts));
             }
             tokio::time::sleep(GATHER).await;
         }
     }
 
-    fn permit(&self, registry: &Registry, ask: &Ask) -> Result<(), String> {
+    fn permit(&self, registry: &Registry, secondary: &str, ask: &Ask) -> Result<(), String> {
         if self.is_secondary() {
             return Err(format!("the primary datacenter is {}, not {}", self.links.primary(), self.links.own()));
+        }
+        if self.links.is_expelled(secondary) {
+            return Err(format!("{secondary} is expelled"));
+        }
+        // With access control, its certificate has proved its name.
+        let was_primary = registry.federation().holds(&FactKey::WasPrimary(secondary.into()));
+        if was_primary && registry.primary().is_some_and(|row| is_member(row, ask)) {
+            return Ok(());
         }
         if !self.acl.access_or_none(registry, &Secret::new(ask.token.reveal())).may(Resource::Acl, "", Level::Write) {
             return Err("acl.tokens.replication must be a token of the primary with acl = \"write\"".to_owned());
@@ -96,10 +130,13 @@ impl Replication {
         if let Some(row) = self.cluster.registry().primary() {
             return Ok(row.clone());
         }
-        let federation = Hidden::new(&uuid::Uuid::new_v4().to_string());
-        let row = PrimaryRow { datacenter: self.links.own().into(), federation, ..PrimaryRow::default() };
+        let row = new_federation(self.links.own());
         // Another request may be faster; then its row applies.
         let written = self.set_primary(None, row).await;
         self.cluster.registry().primary().cloned().ok_or_else(|| written.err().unwrap_or_default())
     }
+}
+
+fn is_member(row: &PrimaryRow, ask: &Ask) -> bool {
+    ask.known.as_ref().is_some_and(|known| known.federation == row.federation)
 }

@@ -1,11 +1,12 @@
-//! A secondary's side: takes over the primary's entries, or its role.
+//! A secondary's side: takes over the primary's entries.
 
 use std::time::{Duration, SystemTime};
 
 use callboard_cluster::links::whole_body;
 use callboard_proto::Index;
 use callboard_proto::api::query::Consistency;
-use callboard_registry::{Hidden, PrimaryRow, Replicate, Topic};
+use callboard_proto::text::Text;
+use callboard_registry::{Federate, Hidden, Replicate, Topic};
 use futures_util::future::BoxFuture;
 use http::Request;
 use tokio::time::timeout;
@@ -13,8 +14,9 @@ use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use super::difference::hashes;
+use super::facts::fact_hashes;
 use super::handle::{Replication, ReplicationStatus};
-use super::message::{Answer, Ask, PATH, Purpose, WAIT};
+use super::message::{Answer, Ask, FactsAnswer, FactsAsk, PATH, Purpose, WAIT, decode};
 
 /// The pause after a failure.
 const RETRY: Duration = Duration::from_secs(1);
@@ -22,19 +24,23 @@ const RETRY: Duration = Duration::from_secs(1);
 const PROBE: Duration = Duration::from_secs(10);
 /// How many entries a message names.
 const NAMED: usize = 10;
+/// How many requests may be needed until the primary has all facts.
+const ROUNDS: usize = 12;
 
-/// What happens to the own entries of a datacenter that does not belong to the primary's federation yet.
+/// What happens to the own entries of a datacenter that joins a federation, or whose primary has gone backwards.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum OwnEntries {
+pub(super) enum OwnEntries {
     Keep,
     Discard,
 }
 
 /// The writes that bring this datacenter up to date.
-struct Plan {
-    writes: Vec<Replicate>,
-    /// The entries that another primary replaces with them.
-    erased: Option<String>,
+pub(super) struct Plan {
+    pub(super) writes: Vec<Replicate>,
+    /// The entries that another primary, or a restored one, replaces with them.
+    erased: Vec<String>,
+    /// The id of the primary's restore that they follow.
+    restored: Option<Text>,
 }
 
 impl Replication {
@@ -69,6 +75,7 @@ impl Replication {
         }
         if !self.is_secondary() {
             *self.status.lock() = ReplicationStatus::default();
+            self.links.state_following(None);
             return None;
         }
         let status = self.status();
@@ -80,6 +87,7 @@ impl Replication {
                 .map(|has_written| if has_written || !is_current { Duration::ZERO } else { RETRY / 10 }),
             planned => planned.map(|_| PROBE),
         };
+        self.links.state_following(Some(result.clone().map(drop)));
         let now = SystemTime::now();
         match result {
             Ok(pause) => {
@@ -98,47 +106,83 @@ impl Replication {
         }
     }
 
-    async fn plan(&self, purpose: Purpose, own: OwnEntries) -> Result<Plan, String> {
-        let registry = self.cluster.query(Consistency::Leader).await.map_err(|error| error.to_string())?.registry;
-        let (rows, known) = (registry.global_rows(), registry.primary().cloned());
-        drop(registry);
-        let ask =
-            Ask { purpose, token: Hidden::new(self.acl.replication_token().reveal()), known, hashes: hashes(&rows) };
-        let answer = timeout(3 * WAIT, self.ask(&ask)).await.map_err(|_| "the primary does not respond")?;
-        let (primary, difference) = answer.map_err(|error| error.to_string())??;
-        let member = ask.known.as_ref().filter(|known| known.federation == primary.federation);
-        let is_new_primary = member.is_none_or(|known| known.replicated == Index::ZERO);
-        let erased = Some(difference.erased(&rows)).filter(|names| is_new_primary && !names.is_empty());
-        let erased = erased.map(|names| {
-            format!("{} global entries, such as {}", names.len(), names[..names.len().min(NAMED)].join(", "))
-        });
-        if let (None, OwnEntries::Keep, Some(erased)) = (member, own, &erased) {
-            return Err(format!(
-                "following {} would erase {erased}; write them there, or discard them with `callboard operator datacenter follow -discard`",
-                primary.datacenter
-            ));
+    /// Exchanges facts with the primary, and compares the entries.
+    pub(super) async fn plan(&self, mut purpose: Purpose, own: OwnEntries) -> Result<Plan, String> {
+        let mut offered = Vec::new();
+        for _ in 0..ROUNDS {
+            let registry = self.cluster.query(Consistency::Leader).await.map_err(|error| error.to_string())?.registry;
+            let mut rows = registry.global_rows();
+            let token = Hidden::new(self.acl.replication_token().reveal());
+            let ask = Ask { purpose, token, known: registry.primary().cloned(), hashes: hashes(&rows) };
+            let facts = FactsAsk { hashes: fact_hashes(registry.federation()), offered: std::mem::take(&mut offered) };
+            let followed = registry.federation().followed.clone();
+            drop(registry);
+            let answer = timeout(3 * WAIT, self.ask(&ask, facts)).await.map_err(|_| "the primary does not respond")?;
+            let (answer, facts) = answer.map_err(|error| error.to_string())?;
+            let (primary, difference) = answer?;
+            let name = &primary.datacenter;
+            let member = ask.known.as_ref().filter(|known| known.federation == primary.federation);
+            if member.is_none() && own == OwnEntries::Keep {
+                refuse_erasing(&difference.erased(&rows), name, "write them there")?;
+            }
+            if let Some(facts) = &facts {
+                if self.merge(facts.facts.clone().into_iter().collect()).await? {
+                    rows = self.cluster.registry().global_rows();
+                }
+                offered = facts.lacking(self.cluster.registry().federation());
+            }
+            if !offered.is_empty() && member.is_some() && purpose != Purpose::Succeed {
+                purpose = Purpose::Look;
+                continue;
+            }
+            let restored = facts.map(|facts| facts.restored).filter(|id| !id.is_empty() && *id != followed);
+            let is_older =
+                member.is_some_and(|known| !primary.outranks(known) && primary.replicated < known.replicated);
+            let has_gone_back = restored.is_some() || is_older;
+            let is_new_primary = member.is_none_or(|known| known.replicated == Index::ZERO);
+            let erased = if has_gone_back || is_new_primary { difference.erased(&rows) } else { Vec::new() };
+            if has_gone_back && own == OwnEntries::Keep {
+                let keep = "keep them with `callboard operator datacenter promote -force`";
+                refuse_erasing(&erased, name, keep)
+                    .map_err(|text| format!("{name} has gone back to an earlier state; {text}"))?;
+            }
+            let mut writes = difference.writes(&rows, ask.known, &primary);
+            writes.retain(|write| {
+                write.seen.as_ref() != Some(&write.primary) || !write.changed.is_empty() || !write.removed.is_empty()
+            });
+            return Ok(Plan { writes, erased, restored });
         }
-        let mut writes = difference.writes(&rows, ask.known, &primary);
-        writes.retain(|write| {
-            write.seen.as_ref() != Some(&write.primary) || !write.changed.is_empty() || !write.removed.is_empty()
-        });
-        Ok(Plan { writes, erased })
+        Err("the primary does not take over what was revoked here".to_owned())
     }
 
-    async fn ask(&self, ask: &Ask) -> Result<Answer, Box<dyn std::error::Error + Send + Sync>> {
-        let request = Request::post(PATH).body(whole_body(postcard::to_allocvec(ask)?))?;
+    async fn ask(
+        &self,
+        ask: &Ask,
+        facts: FactsAsk,
+    ) -> Result<(Answer, Option<FactsAnswer>), Box<dyn std::error::Error + Send + Sync>> {
+        let facts = self.has_facts().await.then_some(facts);
+        let request = Request::post(PATH).body(whole_body(postcard::to_allocvec(&(ask, facts))?))?;
         let response = self.links.fetch(&self.links.primary(), request).await?;
-        Ok(postcard::from_bytes(response.body())?)
+        if !response.status().is_success() {
+            return Err(String::from_utf8_lossy(response.body()).into());
+        }
+        Ok(decode(response.body())?)
     }
 
     /// Returns whether there was anything to write.
-    async fn apply(&self, Plan { writes, erased }: Plan) -> Result<bool, String> {
+    async fn apply(&self, Plan { writes, erased, restored }: Plan) -> Result<bool, String> {
         let has_writes = !writes.is_empty();
         for write in writes {
             self.write(write).await?;
         }
-        if let Some(erased) = erased {
-            warn!(erased, "the entries of a new primary datacenter have replaced others");
+        for names in erased.chunks(10 * NAMED) {
+            warn!(
+                erased = names.join(", "),
+                "the entries of a new or restored primary datacenter have replaced others"
+            );
+        }
+        if let Some(id) = restored {
+            self.federate(Federate::Followed(id)).await?;
         }
         Ok(has_writes)
     }
@@ -158,46 +202,16 @@ impl Replication {
     pub async fn discard_own_entries(&self) -> Result<(), String> {
         self.apply(self.plan(Purpose::Look, OwnEntries::Discard).await?).await.map(drop)
     }
+}
 
-    /// Makes this datacenter the primary. The present one hands over its last entries and becomes a secondary. With `force`,
-    /// the promotion also happens if that fails.
-    ///
-    /// # Errors
-    /// Says why not.
-    pub async fn promote(&self, force: bool) -> Result<(), String> {
-        self.cluster.query(Consistency::Leader).await.map_err(|error| error.to_string())?;
-        if !self.is_secondary() {
-            return Ok(());
-        }
-        let present = self.links.primary_row().ok_or("this datacenter has never replicated the primary's entries")?;
-        let handed_over = async {
-            self.check().await?;
-            self.plan(Purpose::Succeed, OwnEntries::Keep).await
-        };
-        let writes = match handed_over.await {
-            Ok(plan) => plan.writes,
-            Err(_) if force => {
-                let primary = PrimaryRow { datacenter: self.links.own().into(), epoch: present.epoch + 1, ..present };
-                vec![Replicate { seen: None, primary, removed: Vec::new(), changed: Vec::new() }]
-            }
-            Err(reason) => {
-                return Err(format!(
-                    "{} did not hand over: {reason}; force the promotion if it is lost",
-                    present.datacenter
-                ));
-            }
-        };
-        for write in writes {
-            // Meanwhile the leader may have replicated, or have heard of this promotion.
-            loop {
-                let seen = self.cluster.registry().primary().cloned();
-                match self.write(Replicate { seen: seen.clone(), ..write.clone() }).await {
-                    Err(_) if self.cluster.registry().primary() != seen.as_ref() => {}
-                    written => break written?,
-                }
-            }
-        }
-        info!("this datacenter is the primary now");
-        Ok(())
+/// `keep` tells how the entries can be kept.
+fn refuse_erasing(names: &[String], primary: &str, keep: &str) -> Result<(), String> {
+    if names.is_empty() {
+        return Ok(());
     }
+    let count = names.len();
+    let first = names[..count.min(NAMED)].join(", ");
+    Err(format!(
+        "following {primary} would erase {count} global entries, such as {first}; {keep}, or discard them with `callboard operator datacenter follow -discard`"
+    ))
 }

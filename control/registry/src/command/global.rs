@@ -71,3 +71,38 @@ pub struct Replicate {
     /// Added or replaced.
     pub changed: Vec<GlobalRow>,
 }
+
+/// What a [`Fact`] states.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum FactKey {
+    /// A datacenter has replicated the primary's entries, or was admitted by an operator.
+    Admitted(Text),
+    /// A datacenter has been the primary, so it needs no token to replicate.
+    WasPrimary(Text),
+    /// A datacenter gets no links.
+    Expelled(Text),
+    /// A global token, a policy or a role was deleted.
+    Deleted(GlobalKey),
+    /// An intention denies the calls to a destination from a source.
+    Denied(Text, Text),
+}
+
+/// A statement that every datacenter can make, and that outlasts promotions and restores. Of two, the greater one applies.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Fact {
+    /// Higher than that of every fact that its datacenter knew.
+    pub version: u64,
+    /// False once it was taken back.
+    pub holds: bool,
+}
+
+/// Changes what linked datacenters know of each other.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Federate {
+    /// States facts, or takes them back.
+    State(Vec<(FactKey, bool)>),
+    /// Takes over the facts of another datacenter.
+    Merge(Vec<(FactKey, Fact)>),
+    /// Notes that this secondary has followed the primary's restore with this id.
+    Followed(Text),
+}

@@ -26,7 +26,7 @@ pub use autopilot::{AutopilotCommand, AutopilotSettings, CommercialSettings};
 pub use connect::{CaRoot, CaSettings, ConnectCommand, Hidden, ROOTS_MAX};
 pub use coordinate::NodeCoordinate;
 pub use decision::{DecisionCommand, DecisionVerb};
-pub use global::{GlobalKey, GlobalRow, PrimaryRow, Replicate};
+pub use global::{Fact, FactKey, Federate, GlobalKey, GlobalRow, PrimaryRow, Replicate};
 pub use kv::KvCondition;
 pub use mesh::MeshWrite;
 pub use note::{Author, HistoryLimits, Note, Subject};

@@ -16,7 +16,7 @@ pub const DECISION_COMMANDS: u32 = 2;
 pub const ADDRESS_COMMANDS: u32 = 3;
 /// The number of [`Command::Replicate`].
 pub const REPLICATION_COMMANDS: u32 = 4;
-/// The number of [`RestoreCommand::FinishAbove`].
+/// The number of [`RestoreCommand::FinishAbove`] and [`Command::Federate`].
 pub const RISING_INDEX_COMMANDS: u32 = 5;
 /// The number of the newest commands that this release reads.
 pub const NEWEST_COMMANDS: u32 = RISING_INDEX_COMMANDS;
@@ -49,7 +49,10 @@ fn number(command: &Command) -> Option<u32> {
         Command::Decide(_) => Some(DECISION_COMMANDS),
         Command::KeepAddresses(_) => Some(ADDRESS_COMMANDS),
         Command::Replicate(_) => Some(REPLICATION_COMMANDS),
-        Command::Restore(RestoreCommand::FinishAbove { .. }) => Some(RISING_INDEX_COMMANDS),
+        Command::Federate(_)
+        | Command::Restore(RestoreCommand::FinishAbove { .. } | RestoreCommand::FinishReviving { .. }) => {
+            Some(RISING_INDEX_COMMANDS)
+        }
         Command::Restore(RestoreCommand::Begin { size, .. }) => {
             (*size > RESTORE_RELEASED_MAX).then_some(ADDRESS_COMMANDS)
         }

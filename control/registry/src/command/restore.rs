@@ -41,6 +41,11 @@ pub enum RestoreCommand {
         /// The id of the restore.
         id: Text,
     },
+    /// As `FinishAbove`, and what linked datacenters have revoked since the state was saved is valid again.
+    FinishReviving {
+        /// The id of the restore.
+        id: Text,
+    },
 }
 
 /// Bytes of a state, which may contain secrets and are not printed.

@@ -129,6 +129,8 @@ pub enum Command {
     KeepAddresses(MeshWrite),
     /// Takes over entries of the primary datacenter.
     Replicate(Box<super::global::Replicate>),
+    /// Changes the facts that linked datacenters share.
+    Federate(super::global::Federate),
     /// A command with a note, which a log entry stores apart. This variant is never encoded, so it must stay the last.
     #[serde(skip)]
     Noted(Box<Command>, Note),

@@ -14,6 +14,8 @@ import { StatusBadge } from "../../parts/status.js";
  * @property {{ State: keyof typeof STATES, RoundTripSeconds: number | null, Error: string | null }} [Link]
  * @property {{ Services: number, Stale: number, AgeSeconds: number }} [Copies]
  * @property {{ LagSeconds: number | null, Error: string | null }} [Replication]
+ * @property {{ Error: string | null }} [Following]
+ * @property {boolean} [Expelled]
  */
 
 const STATES = {
@@ -36,10 +38,11 @@ export function Datacenters() {
 }
 
 /** @param {Datacenter} props */
-function Row({ Name, Primary, Link, Copies, Replication }) {
+function Row({ Name, Primary, Link, Copies, Replication, Following, Expelled }) {
   const stale = Copies?.Stale ? `, ${Copies.Stale} stale for ${duration(Copies.AgeSeconds * 1000)}` : "";
+  const following = Following?.Error ? html`<${StatusBadge} status="critical">Stopped<//>` : Following && "Current";
   const replication = !Replication
-    ? "–"
+    ? (following ?? "–")
     : Replication.LagSeconds === null
       ? "Starting"
       : Replication.Error
@@ -47,11 +50,11 @@ function Row({ Name, Primary, Link, Copies, Replication }) {
         : "Current";
   return html`<tr>
     <th scope="row">${Name}</th>
-    <td>${Primary ? "Primary" : "Secondary"}</td>
-    <td>${Link ? html`<${StatusBadge} status=${STATES[Link.State][1]}>${STATES[Link.State][0]}<//>` : "This datacenter"}</td>
+    <td>${Expelled ? "Expelled" : Primary ? "Primary" : "Secondary"}</td>
+    <td>${Link ? html`<${StatusBadge} status=${STATES[Link.State][1]}>${STATES[Link.State][0]}<//>` : Expelled ? "–" : "This datacenter"}</td>
     <td>${Link?.RoundTripSeconds ? `${(Link.RoundTripSeconds * 1000).toFixed(1)} ms` : "–"}</td>
     <td>${Copies ? count(Copies.Services, "service") + stale : "–"}</td>
     <td>${replication}</td>
-    <td class="text">${Link?.Error ?? Replication?.Error ?? "–"}</td>
+    <td class="text">${Link?.Error ?? Replication?.Error ?? Following?.Error ?? "–"}</td>
   </tr>`;
 }

@@ -25,10 +25,21 @@ pub(crate) const ROUTES: &[Route] = &[
     put("/v1/operator/datacenters/follow", "Check that this datacenter can replicate the primary", |call| {
         Box::pin(follow(call))
     })
-    .with(&[&[parameter("discard", "Replace its own global entries by those of the primary", Value::Bool)]])
+    .with(&[&[
+        parameter("discard", "Replace its own global entries by those of the primary", Value::Bool),
+        parameter("primary", "Follow this datacenter from now on", Value::Text),
+    ]])
     .marked(Mark::Extension)
     .on(Host::Server)
     .needs(Right::Global(Resource::Operator, Level::Write)),
+    put("/v1/operator/datacenters/expel/{datacenter}", "Keep a datacenter out", |call| Box::pin(expel(call, true)))
+        .marked(Mark::Extension)
+        .on(Host::Server)
+        .needs(Right::Global(Resource::Operator, Level::Write)),
+    put("/v1/operator/datacenters/admit/{datacenter}", "Undo an expulsion", |call| Box::pin(expel(call, false)))
+        .marked(Mark::Extension)
+        .on(Host::Server)
+        .needs(Right::Global(Resource::Operator, Level::Write)),
 ];
 
 fn list(call: &Call<'_>) -> Result<Response, Failure> {
@@ -53,9 +64,19 @@ async fn promote(call: &Call<'_>) -> Result<Response, Failure> {
 async fn follow(call: &Call<'_>) -> Result<Response, Failure> {
     let discards = permitted(call, "discard")?;
     let replication = &call.api.replication;
+    if let Some(primary) = call.params.filled("primary") {
+        replication.name_primary(&primary.to_ascii_lowercase()).await.map_err(Failure::Refused)?;
+    }
     if !replication.is_secondary() {
         return Err(Failure::BadRequest("this datacenter is the primary".to_owned()));
     }
     let followed = if discards { replication.discard_own_entries().await } else { replication.check().await };
     followed.map(|()| reply::empty()).map_err(Failure::Refused)
+}
+
+async fn expel(call: &Call<'_>, is_expelled: bool) -> Result<Response, Failure> {
+    call.permit(Resource::Acl, "", Level::Write)?;
+    let datacenter = call.argument("Missing datacenter")?.to_ascii_lowercase();
+    call.api.replication.set_expelled(&datacenter, is_expelled).await.map_err(Failure::Refused)?;
+    Ok(reply::empty())
 }

@@ -1,0 +1,145 @@
+//! The facts of a federation: which datacenters belong to it, and what was revoked.
+
+use std::time::Duration;
+
+use callboard_registry::{Command, Fact, FactKey, Federate, Federation, GlobalKey, RISING_INDEX_COMMANDS, Registry};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use tracing::{info, warn};
+
+use super::difference::{Difference, Hashes, bucket, differing, hashes};
+use super::handle::Replication;
+use super::message::FactsAnswer;
+
+/// How many facts one request offers to the primary.
+const OFFERED: usize = 1000;
+
+/// What the restore of a snapshot would do to the entries that datacenters share.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase")]
+pub struct RestoreEffect {
+    /// The global entries that this datacenter would lose, or get back in an older form.
+    pub lost: Vec<String>,
+    /// The secondaries that would keep them, and stop replicating.
+    pub kept_in: Vec<String>,
+    /// The deletions and denials that stay in effect, although the snapshot is older.
+    pub still_revoked: Vec<String>,
+}
+
+pub(super) fn fact_hashes(federation: &Federation) -> Hashes {
+    hashes(federation.facts.iter().map(|entry| (entry.0, entry)))
+}
+
+pub(super) fn describe(fact: &FactKey) -> String {
+    match fact {
+        FactKey::Deleted(GlobalKey::Token(id)) => format!("the deletion of token {id}"),
+        FactKey::Deleted(GlobalKey::Policy(id)) => format!("the deletion of policy {id}"),
+        FactKey::Deleted(GlobalKey::Role(id)) => format!("the deletion of role {id}"),
+        FactKey::Denied(destination, source) => format!("the denial {source} => {destination}"),
+        other => format!("{other:?}"),
+    }
+}
+
+impl FactsAnswer {
+    pub(super) fn new(federation: &Federation, theirs: &Hashes) -> FactsAnswer {
+        let buckets = differing(&fact_hashes(federation), theirs);
+        let facts = federation.facts.iter().filter(|(key, _)| buckets.contains(&bucket(key)));
+        let facts = facts.map(|(key, fact)| (key.clone(), *fact)).collect();
+        FactsAnswer { buckets, facts, restored: federation.restored.clone() }
+    }
+
+    /// Some of a secondary's facts that the primary does not have.
+    pub(super) fn lacking(&self, own: &Federation) -> Vec<(FactKey, Fact)> {
+        let is_newer =
+            |(key, fact): &(&FactKey, &Fact)| self.buckets.contains(&bucket(key)) && self.facts.get(key) < Some(fact);
+        own.facts.iter().filter(is_newer).take(OFFERED).map(|(key, fact)| (key.clone(), *fact)).collect()
+    }
+}
+
+impl Replication {
+    /// Whether all servers of this datacenter can store facts.
+    pub(super) async fn has_facts(&self) -> bool {
+        self.cluster.registry().federation().is_on()
+            || self.cluster.all_read(RISING_INDEX_COMMANDS, Duration::ZERO).await
+    }
+
+    pub(super) async fn federate(&self, command: Federate) -> Result<(), String> {
+        if !self.has_facts().await {
+            return Err(format!("upgrade all servers and read replicas of {} first", self.links.own()));
+        }
+        self.cluster.propose(Command::Federate(command)).await.map(drop).map_err(|error| error.to_string())
+    }
+
+    /// States the facts that do not hold yet, if this datacenter can store them.
+    pub(super) async fn note(&self, facts: [FactKey; 2]) -> Result<(), String> {
+        let new = facts.into_iter().filter(|fact| !self.cluster.registry().federation().holds(fact));
+        let new: Vec<_> = new.map(|fact| (fact, true)).collect();
+        if new.is_empty() || !self.has_facts().await { Ok(()) } else { self.federate(Federate::State(new)).await }
+    }
+
+    /// Takes over facts. Returns whether any was new.
+    pub(super) async fn merge(&self, mut facts: Vec<(FactKey, Fact)>) -> Result<bool, String> {
+        facts.retain(|(key, fact)| self.cluster.registry().federation().is_news(key, *fact));
+        if facts.is_empty() { Ok(false) } else { self.federate(Federate::Merge(facts)).await.map(|()| true) }
+    }
+
+    /// Expels another datacenter, or admits it again. The others learn of it through the primary.
+    ///
+    /// # Errors
+    /// Says why not.
+    pub async fn set_expelled(&self, datacenter: &str, is_expelled: bool) -> Result<(), String> {
+        if datacenter == self.links.own() {
+            return Err(format!("this is {datacenter}; run the command in another datacenter"));
+        }
+        if is_expelled && *datacenter == *self.links.primary() {
+            return Err(format!("{datacenter} is the primary; promote another datacenter first"));
+        }
+        let admitted = FactKey::Admitted(datacenter.into());
+        let is_known = self.links.status(datacenter).is_some()
+            || self.links.is_expelled(datacenter)
+            || self.cluster.registry().federation().holds(&admitted);
+        if !is_known {
+            return Err(format!("no datacenter {datacenter:?} is known; callboard join -wan links a new one"));
+        }
+        let mut facts = vec![(FactKey::Expelled(datacenter.into()), is_expelled), (admitted, !is_expelled)];
+        facts.extend(is_expelled.then(|| (FactKey::WasPrimary(datacenter.into()), false)));
+        self.federate(Federate::State(facts)).await?;
+        info!(datacenter, is_expelled, "the list of datacenters has changed");
+        if self.is_secondary()
+            && let Err(reason) = self.check().await
+        {
+            warn!(reason, "the primary may not know of the change yet; it is sent again");
+        }
+        Ok(())
+    }
+
+    /// The admitted and the expelled datacenters, each with whether it is expelled.
+    #[must_use]
+    pub fn members(&self) -> Vec<(String, bool)> {
+        let member = |fact: &FactKey| match fact {
+            FactKey::Admitted(name) if !self.links.is_expelled(name) => Some((name.to_string(), false)),
+            FactKey::Expelled(name) => Some((name.to_string(), true)),
+            _ => None,
+        };
+        self.cluster.registry().federation().holding().filter_map(member).collect()
+    }
+
+    /// Compares a saved state with the present one.
+    #[must_use]
+    pub fn restore_effect(&self, saved: &Registry) -> RestoreEffect {
+        let present = self.cluster.registry();
+        let mut effect = RestoreEffect::default();
+        // A secondary gets its entries from the primary again.
+        if !self.is_secondary() {
+            let rows = present.global_rows();
+            effect.lost = Difference::new(saved.global_rows(), &hashes(&rows)).erased(&rows);
+            let others =
+                self.members().into_iter().filter(|(name, is_expelled)| !is_expelled && name != self.links.own());
+            effect.kept_in = others.map(|(name, _)| name).collect();
+        }
+        if saved.stays_federated_over(&present) {
+            effect.still_revoked = saved.contradicted(present.federation()).iter().map(describe).collect();
+        }
+        effect
+    }
+}
