@@ -64,9 +64,12 @@ impl Invariants {
                 None => {}
             }
             assert!(*process.watched.lock() == value(&registry, KEYS[0]), "a blocked reader of {name} was not woken");
-            let content = checkpoint(&registry);
-            let known = self.contents.entry(index).or_insert_with(|| content.clone());
-            assert!(*known == content, "two registries differ at index {index}\n{name} has {registry:?}");
+            // The pieces of a restore arrive without a new index.
+            if registry.restore_progress().is_none() {
+                let content = checkpoint(&registry);
+                let known = self.contents.entry(index).or_insert_with(|| content.clone());
+                assert!(*known == content, "two registries differ at index {index}\n{name} has {registry:?}");
+            }
             for (id, (created, until)) in &self.leases {
                 let has_ended = index >= *created && registry.session(id).is_none();
                 assert!(!has_ended || elapsed() >= *until, "session {id} ended before its TTL, at {until:?}");

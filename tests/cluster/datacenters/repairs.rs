@@ -61,6 +61,7 @@ fn a_former_primary_follows_without_a_token() {
     revoke(&one, &token);
     until_true("the revocation", LONG, || !is_valid(&one, &token));
     until_reported(&two, r#""Following":{"Error":null}"#);
+    assert!(two.member.http.put(&format!("{ROUTE}/follow?primary=dc1"), "").text().contains("promote it first"));
 }
 
 #[test]

@@ -84,7 +84,14 @@ pub(crate) async fn to_primary(call: &mut Call<'_>, route: &Route, target: &str)
     let is_behind = api.replication.status().failure.is_some() && route.writes();
     if api.cluster.registry().primary().is_none() || is_behind {
         // Otherwise the write would succeed without any effect here.
-        api.replication.check().await.map_err(Failure::Refused)?;
+        api.replication.check().await.map_err(|reason| {
+            match api.links.status(&primary).and_then(|link| link.connected) {
+                Some(_) => {
+                    Failure::Refused(format!("{reason}; to write only in the primary, name the datacenter {primary}"))
+                }
+                None => Failure::Refused(reason),
+            }
+        })?;
     }
     let target = &match call.params.filled("cas").map(|text| index("cas", text)).transpose()? {
         None | Some(Index::ZERO) => target.to_owned(),

@@ -24,7 +24,10 @@ impl Replication {
             return Err("a datacenter cannot follow itself; promote it instead".to_owned());
         }
         if *primary != *self.links.primary() {
-            self.links.status(primary).ok_or_else(|| format!("no datacenter {primary:?} is known"))?;
+            let link = self.links.status(primary).ok_or_else(|| format!("no datacenter {primary:?} is known"))?;
+            if link.following.is_some() {
+                return Err(format!("{primary} is a secondary; promote it first"));
+            }
             self.set_primary(self.cluster.registry().primary().cloned(), new_federation(primary)).await?;
         }
         let mut changes = self.links.subscribe();
