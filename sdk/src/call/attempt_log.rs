@@ -170,6 +170,16 @@ impl<'a> AttemptLog<'a> {
         true
     }
 
+    /// Moves a retry to another subset of the same service, and picks an endpoint there. Otherwise a small canary that
+    /// fails would get every attempt of a call.
+    #[cold]
+    pub(super) fn pick_in_other_subset(&mut self) -> Option<PickGuard> {
+        let is_tried = |target| target == self.target.position || self.left.contains(&target);
+        let next = self.plan.next_target(is_tried).filter(|next| next.other_service == self.target.other_service)?;
+        self.left.push(std::mem::replace(&mut self.target, next).position);
+        self.pick()
+    }
+
     /// Counts an attempt at an endpoint.
     pub(super) fn begin(&mut self, mut picked: PickGuard) -> OpenAttempt {
         picked.label.route = self.plan.route;

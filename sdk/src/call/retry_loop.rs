@@ -107,11 +107,14 @@ impl<B: RequestBody, T: Transport<B>> RetryLoop<'_, B, T> {
         Some(picked)
     }
 
-    /// Picks an endpoint again after all have been tried, since a failed one may have recovered after a pause.
+    /// Picks an endpoint after all have been tried: one of another subset, or a failed one after a pause.
     async fn pick_tried(&mut self) -> Option<PickGuard> {
         let retry = self.plan.retry;
         if self.log.count >= retry.attempts() {
             return None;
+        }
+        if let Some(picked) = self.log.pick_in_other_subset() {
+            return Some(picked);
         }
         let failures = u32::try_from(self.log.count).unwrap_or(u32::MAX);
         let wait = retry.backoff.delay(failures, fastrand::u32(..)).max(self.advice.same_after);
