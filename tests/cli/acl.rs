@@ -94,7 +94,7 @@ fn policies_are_created_read_updated_and_deleted() {
         (&read["Description"], &read["Rules"]),
         (&"for agents".into(), &r#"node_prefix "" { policy = "read" }"#.into())
     );
-    let wrong = run_as(&node, MANAGEMENT, r#"acl policy create -name x -rules 'wings "" { policy = "read" }'"#);
+    let wrong = run_as(&node, MANAGEMENT, r#"acl policy create -name x -rules 'wings "" { policy = "deny" }'"#);
     assert!(wrong.code == 1 && wrong.stderr.contains("wings"), "{wrong:?}");
     check_contains(&manage(&node, "acl policy delete -name agents"), &["deleted successfully"]);
     assert_eq!(run_as(&node, MANAGEMENT, "acl policy read -name agents").code, 3);

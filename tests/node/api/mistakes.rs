@@ -91,7 +91,7 @@ fn every_write_refuses_or_names_a_misspelt_field() {
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
     assert_eq!(
         free,
-        ["/v1/agent/certificate", "/v1/event/fire/", "/v1/kv/", "/v1/snapshot"],
+        ["/v1/agent/certificate", "/v1/event/fire/", "/v1/kv/", "/v1/snapshot", "/v1/snapshot/check"],
         "the bodies that have no fields"
     );
 }

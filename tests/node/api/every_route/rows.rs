@@ -213,5 +213,6 @@ pub(super) const REQUESTS: &[(&str, &str, &str, Wait)] = &[
 pub(super) const LEFT_OUT: &[(&str, &str)] = &[
     ("PUT /v1/acl/bootstrap", "works once; answers with a token, as PUT /v1/acl/token"),
     ("POST /v1/acl/login", "needs a signed identity; answers with a token, as PUT /v1/acl/token"),
+    ("PUT /v1/snapshot/check", "needs an archive; answers with lists of names"),
     ("POST /v1/operator/raft/transfer-leader", "needs a second server; answers with a boolean field"),
 ];
