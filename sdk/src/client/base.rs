@@ -16,6 +16,7 @@ use crate::load::ProbeBudget;
 #[cfg(feature = "dns")]
 use crate::net::Resolver;
 use crate::net::{Address, Tasks};
+use crate::registry::login::Login;
 use crate::registry::{Api, ApiSettings, RegistryHandle, RegistrySettings, Transport, TransportSettings};
 use crate::retry::RetryBudget;
 #[cfg(feature = "dns")]
@@ -29,6 +30,7 @@ pub(super) struct Base {
     pub(super) registry: RegistryHandle,
     pub(super) config: ClientBuilder,
     pub(super) transport: TransportSettings,
+    pub(super) login: Option<Arc<Login>>,
     pub(super) traffic: Arc<Traffic>,
     pub(super) identity: Arc<CallerIdentity>,
     pub(super) probe_budget: Arc<ProbeBudget>,
@@ -66,8 +68,10 @@ impl Base {
                 |error| Error::Config { setting: "watch_thread", reason: format!("could not be started: {error}") };
             tasks = tasks.on_new_thread("callboard-watch").map_err(failed)?;
         }
-        let requests =
-            Transport::new(transport.clone())?.with_token_file(config.token_file.clone()).driven_by(tasks.clone());
+        let login = config.login.as_ref().map(|(method, file)| Login::new(method, file).map(Arc::new)).transpose()?;
+        let requests = Transport::new(transport.clone())?
+            .with_tokens(config.token_file.clone(), login.clone())
+            .driven_by(tasks.clone());
         let api = Arc::new(Api::new(requests, &api_settings(&config)));
         let settings = RegistrySettings {
             wait: config.wait,
@@ -84,6 +88,7 @@ impl Base {
             }),
             registry: RegistryHandle::new(api, settings, tasks),
             transport,
+            login,
             identity: Arc::new(CallerIdentity { name: Arc::clone(&traffic.caller), ..CallerIdentity::default() }),
             traffic,
             config,
@@ -108,7 +113,7 @@ pub(super) fn api_settings(config: &ClientBuilder) -> ApiSettings {
 }
 
 /// Builds a header value that is never logged.
-fn secret(setting: &'static str, text: &str) -> Result<HeaderValue, Error> {
+pub(super) fn secret(setting: &'static str, text: &str) -> Result<HeaderValue, Error> {
     let reason = "contains characters that are not allowed in a header";
     let mut value = HeaderValue::from_str(text).map_err(|_| Error::Config { setting, reason: reason.into() })?;
     value.set_sensitive(true);

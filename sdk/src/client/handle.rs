@@ -198,7 +198,7 @@ impl Client {
         }
         let mut settings = self.base.transport.clone();
         settings.connect_timeout = settings.connect_timeout.min(HEARTBEAT_CONNECT_MAX);
-        let transport = Transport::new(settings).ok()?.with_token_file(config.token_file.clone());
+        let transport = Transport::new(settings).ok()?.with_tokens(config.token_file.clone(), self.base.login.clone());
         match self.base.registry.tasks().on_new_thread("callboard-beat") {
             Ok(thread) => Some((thread, Arc::new(Api::new(transport, &api_settings(config))))),
             Err(error) => {
@@ -401,14 +401,24 @@ impl Client {
         self.base.traffic.add(service, totals);
     }
 
-    /// Ends everything the client started: deregisters instances, ends watches and closes connections. Returns when no
-    /// task of the client is left. Balancers keep their last snapshot.
+    /// Returns a new client with the same settings, for other servers.
+    ///
+    /// # Errors
+    /// As [`ClientBuilder::build`].
+    #[doc(hidden)]
+    pub fn with_servers(&self, servers: Vec<String>) -> Result<Client, Error> {
+        ClientBuilder { servers, ..self.base.config.clone() }.build()
+    }
+
+    /// Ends everything the client started: deregisters instances, ends watches, logs out and closes connections. Returns
+    /// when no task of the client is left. Balancers keep their last snapshot.
     pub async fn shutdown(&self) {
         let registry = &self.base.registry;
         registry.shutdown().cancel();
         self.services.lock().clear();
         self.started.watched.forget_all();
         registry.tasks().wait().await;
+        registry.api().transport.log_out().await;
         registry.api().transport.close();
         if let Some(Some((_, api))) = self.started.heartbeats.get() {
             api.transport.close();

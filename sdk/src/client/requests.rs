@@ -44,6 +44,22 @@ impl Client {
         self.api().transport.send(&method, target, &body.into(), Idempotency::Unsafe, timeout).await
     }
 
+    /// Sends a request as [`Self::request_within`], with another token than the client's.
+    ///
+    /// # Errors
+    /// When no complete response arrived in time.
+    #[doc(hidden)]
+    pub async fn request_as(
+        &self,
+        token: &str,
+        method: Method,
+        target: &str,
+        body: Bytes,
+        timeout: Duration,
+    ) -> Result<ApiResponse, Error> {
+        self.api().transport.send_as(&super::base::secret("token", token)?, &method, target, &body, timeout).await
+    }
+
     /// Sends a request as [`Self::request`] and reads the body of the response chunk by chunk, however long it takes
     /// and however large it is. The timeout applies to the response headers only.
     ///

@@ -18,6 +18,9 @@ use crate::watch::MassRemovalSettings;
 /// The server that is used when none is configured.
 pub const SERVER_DEFAULT: &str = "http://127.0.0.1:8500";
 
+/// The file in which a Kubernetes pod finds the token of its service account.
+pub const SERVICE_ACCOUNT_TOKEN: &str = "/var/run/secrets/kubernetes.io/serviceaccount/token";
+
 /// The settings of a [`crate::Client`].
 #[derive(Clone)]
 #[must_use]
@@ -26,6 +29,8 @@ pub struct ClientBuilder {
     pub(crate) token: Option<String>,
     /// Takes precedence over `token` once it has a token.
     pub(crate) token_file: Option<Arc<TokenFile>>,
+    /// The auth method and the file with the bearer token. Takes precedence over both.
+    pub(crate) login: Option<(String, PathBuf)>,
     pub(crate) authorization: Option<String>,
     pub(crate) datacenter: Option<String>,
     pub(crate) node: Option<(String, String)>,
@@ -82,6 +87,7 @@ impl Default for ClientBuilder {
             servers: Vec::new(),
             token: None,
             token_file: None,
+            login: None,
             authorization: None,
             datacenter: None,
             node: None,
@@ -141,7 +147,17 @@ impl ClientBuilder {
 
     /// Sets the ACL token of each request.
     pub fn token(mut self, token: impl Into<String>) -> Self {
-        (self.token, self.token_file) = (Some(token.into()), None);
+        self.token = Some(token.into());
+        self.token_file = None;
+        self.login = None;
+        self
+    }
+
+    /// Obtains the token by a login with an auth method. In a pod, the file is [`SERVICE_ACCOUNT_TOKEN`].
+    ///
+    /// The client logs in again when the file changes or the token ends. [`crate::Client::shutdown`] logs out.
+    pub fn login(mut self, auth_method: impl Into<String>, bearer_token_file: impl Into<PathBuf>) -> Self {
+        self.login = Some((auth_method.into(), bearer_token_file.into()));
         self
     }
 

@@ -11,7 +11,7 @@ use base64::engine::general_purpose::STANDARD;
 use callboard_proto::api::query::parse_bool;
 use tracing::warn;
 
-use super::builder::{ClientBuilder, SERVER_DEFAULT};
+use super::builder::{ClientBuilder, SERVER_DEFAULT, SERVICE_ACCOUNT_TOKEN};
 use crate::error::Error;
 use crate::net::TokenFile;
 
@@ -32,6 +32,7 @@ impl ClientBuilder {
     /// | `…_REPORT_TRAFFIC`, `…_CALLER` | [`Self::report_traffic`], [`Self::caller`] |
     ///
     /// These are the same as for the sidecar: `CALLBOARD_SIDECAR_DATACENTER`, `CALLBOARD_SIDECAR_CACHE_DIR`,
+    /// `CALLBOARD_SIDECAR_AUTH_METHOD` and `CALLBOARD_SIDECAR_BEARER_TOKEN_FILE` for a [login](Self::login),
     /// `CALLBOARD_SIDECAR_NODE` and `CALLBOARD_SIDECAR_NODE_ADDRESS`. [`crate::Service::or_env`] reads those of the
     /// instance.
     pub fn from_env() -> Self {
@@ -49,6 +50,9 @@ impl ClientBuilder {
         let own = |name: &str| read(&format!("CALLBOARD_SIDECAR_{name}")).filter(|text| !text.is_empty());
         builder.datacenter = own("DATACENTER");
         builder.cache_dir = own("CACHE_DIR").map(PathBuf::from);
+        if let Some(method) = own("AUTH_METHOD") {
+            builder = builder.login(method, own("BEARER_TOKEN_FILE").as_deref().unwrap_or(SERVICE_ACCOUNT_TOKEN));
+        }
         match (own("NODE"), own("NODE_ADDRESS").or_else(|| own("ADDRESS"))) {
             (Some(node), Some(address)) => builder.node(node, address),
             (Some(_), None) => builder.refuse("CALLBOARD_SIDECAR_NODE needs CALLBOARD_SIDECAR_NODE_ADDRESS".to_owned()),
@@ -121,6 +125,7 @@ impl ClientBuilder {
             Ok(file) => {
                 self.token = file.token().or(self.token);
                 self.token_file = Some(Arc::new(file));
+                self.login = None;
                 self
             }
             Err(reason) => self.refuse(reason),

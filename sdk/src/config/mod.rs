@@ -5,7 +5,7 @@
 mod builder;
 mod environment;
 
-pub use builder::{ClientBuilder, SERVER_DEFAULT};
+pub use builder::{ClientBuilder, SERVER_DEFAULT, SERVICE_ACCOUNT_TOKEN};
 pub use environment::token_from_env;
 // Internals, public for the other crates of this workspace and for programs written for earlier releases.
 #[doc(hidden)]

@@ -6,7 +6,7 @@ use std::error::Error;
 pub type Cause = Box<dyn Error + Send + Sync>;
 
 /// Formats an error and all its causes on one line.
-pub(crate) fn chain(error: &(dyn Error + 'static)) -> String {
+pub fn chain(error: &(dyn Error + 'static)) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();
     while let Some(next) = cause {

@@ -8,5 +8,6 @@ mod sdk;
 
 pub use call::{Attempt, CallError, Reason};
 pub use cause::Cause;
-pub(crate) use cause::chain;
+#[doc(hidden)]
+pub use cause::chain;
 pub use sdk::Error;

@@ -87,12 +87,7 @@ impl TlsOptions {
 
     fn follow(&self, build: Build) -> Result<Tls, Error> {
         let source = Source::Files(Arc::new(TlsFiles::load(self, build)?));
-        let name = |name: &String| {
-            ServerName::try_from(name.clone())
-                .map_err(|_| bad(format!("{name:?} is neither a DNS name nor an address")))
-        };
-        let server_name = self.server_name.as_ref().filter(|name| !name.is_empty()).map(name).transpose()?;
-        Ok(Tls { source, server_name })
+        Ok(Tls { source, server_name: server_name(self.server_name.as_deref())? })
     }
 
     fn roots(&self) -> Result<RootCertStore, Error> {
@@ -121,16 +116,26 @@ impl TlsOptions {
     }
 }
 
+fn server_name(name: Option<&str>) -> Result<Option<ServerName<'static>>, Error> {
+    let Some(name) = name.filter(|name| !name.is_empty()) else { return Ok(None) };
+    let parsed = ServerName::try_from(name.to_owned());
+    parsed.map(Some).map_err(|_| bad(format!("{name:?} is neither a DNS name nor an address")))
+}
+
 fn bad(reason: String) -> Error {
     Error::Config { setting: "tls", reason }
 }
 
 fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Error> {
     let bytes = std::fs::read(path).map_err(|error| bad(format!("reading {}: {error}", path.display())))?;
-    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&bytes).collect();
-    let found = found.map_err(|error| bad(format!("{} is not PEM: {error}", path.display())))?;
+    parse_certificates(&bytes, &path.display().to_string())
+}
+
+fn parse_certificates(pem: &[u8], name: &str) -> Result<Vec<CertificateDer<'static>>, Error> {
+    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
+    let found = found.map_err(|error| bad(format!("{name} is not PEM: {error}")))?;
     if found.is_empty() {
-        return Err(bad(format!("{} holds no certificate in PEM", path.display())));
+        return Err(bad(format!("{name} holds no certificate in PEM")));
     }
     Ok(found)
 }
@@ -151,6 +156,7 @@ pub struct Tls {
 #[derive(Clone)]
 enum Source {
     Files(Arc<TlsFiles>),
+    Fixed(Arc<ClientConfig>),
     /// With the name of the called service.
     Mesh(Arc<str>, Arc<MeshConfig>),
 }
@@ -174,6 +180,34 @@ impl Tls {
     pub fn new(options: &TlsOptions) -> Result<Self, Error> {
         // No protocol is negotiated: it is known from the settings of the calls.
         options.follow(TlsOptions::config)
+    }
+
+    /// Takes PEM texts in place of files: the trusted CAs, and a client certificate followed by its key.
+    ///
+    /// # Errors
+    /// [`Error::Config`] names the text that cannot be used.
+    #[doc(hidden)]
+    pub fn from_pem(ca: Option<&str>, identity: Option<&str>, name: Option<&str>) -> Result<Self, Error> {
+        let failed = |error: rustls::Error| bad(error.to_string());
+        let mut roots = if ca.is_some() { RootCertStore::empty() } else { TlsOptions::default().roots()? };
+        if let Some(ca) = ca {
+            parse_certificates(ca.as_bytes(), "the CA")?
+                .into_iter()
+                .try_for_each(|one| roots.add(one))
+                .map_err(failed)?;
+        }
+        let builder = versions(ring::default_provider()).map_err(failed)?.with_root_certificates(roots);
+        let config = match identity.map(str::as_bytes) {
+            None => builder.with_no_client_auth(),
+            Some(pem) => {
+                let key =
+                    PrivateKeyDer::from_pem_slice(pem).map_err(|error| bad(format!("the client key: {error}")))?;
+                builder
+                    .with_client_auth_cert(parse_certificates(pem, "the client certificate")?, key)
+                    .map_err(failed)?
+            }
+        };
+        Ok(Self { source: Source::Fixed(Arc::new(config)), server_name: server_name(name)? })
     }
 
     /// Uses configurations that verify the service in the certificate, not the name of the server.
@@ -217,6 +251,7 @@ impl Tls {
         };
         let config = match self.source.clone() {
             Source::Files(files) => tokio::task::spawn_blocking(move || files.current()).await?,
+            Source::Fixed(config) => config,
             Source::Mesh(service, config) => Arc::new(config(&service)?),
         };
         TlsConnector::from(config).connect(name, stream).await

@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use callboard_proto::api::meta::KNOWN_LEADER;
-use http::{HeaderMap, Method, StatusCode};
+use http::{HeaderMap, HeaderValue, Method, StatusCode};
 
 use crate::error::{Cause, Error};
 
 /// A complete response with any status.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct ApiResponse {
     /// The status.
     pub status: StatusCode,
@@ -79,9 +79,25 @@ pub(super) struct ApiRequest<'a> {
     pub(super) idempotency: Idempotency,
     pub(super) timeout: Duration,
     pub(super) kind: RequestKind,
+    /// Takes the place of the client's token.
+    pub(super) token: Option<&'a HeaderValue>,
 }
 
-impl ApiRequest<'_> {
+impl<'a> ApiRequest<'a> {
+    /// A request whose kind follows from its method and target.
+    pub(super) fn new(
+        method: &'a Method,
+        target: &'a str,
+        body: &'a Bytes,
+        idempotency: Idempotency,
+        timeout: Duration,
+    ) -> Self {
+        let idempotency = if method.is_safe() { Idempotency::Safe } else { idempotency };
+        let reads = method.is_safe() && !is_blocking_query(target);
+        let kind = if reads { RequestKind::Read } else { RequestKind::Other };
+        Self { method, target, body, idempotency, timeout, kind, token: None }
+    }
+
     /// Describes the request for an error.
     pub(super) fn doing(&self) -> String {
         format!("{} {}", self.method, path(self.target))

@@ -13,6 +13,7 @@ mod handle;
 mod http2_detection;
 mod kv;
 mod line_stream;
+pub(crate) mod login;
 mod presence;
 mod round_trip;
 mod server_identity;

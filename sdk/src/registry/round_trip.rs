@@ -13,6 +13,7 @@ use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
 
 use super::api_request::{ApiRequest, ApiResponse, Failure, Idempotency, RequestKind};
+use super::login::Login;
 use super::servers::Server;
 use super::streamed_response::StreamedResponse;
 use crate::net::{Address, Bounds, Peer, Pool, PooledConnection, Protocol, ReplayBody, RequestBody, Tasks, TokenFile};
@@ -25,6 +26,7 @@ const RESPONSE_MAX: usize = 256 << 20;
 pub(super) struct Requester {
     pub(super) token: Option<HeaderValue>,
     pub(super) token_file: Option<Arc<TokenFile>>,
+    pub(super) login: Option<Arc<Login>>,
     pub(super) authorization: Option<HeaderValue>,
     /// Drives the connections.
     pub(super) tasks: Tasks,
@@ -32,6 +34,9 @@ pub(super) struct Requester {
 
 impl Requester {
     pub(super) fn token(&self) -> Option<HeaderValue> {
+        if let Some(login) = &self.login {
+            return login.token();
+        }
         self.token_file.as_ref().and_then(|file| file.header()).or_else(|| self.token.clone())
     }
 
@@ -161,7 +166,7 @@ impl Requester {
             Protocol::Http2 => builder.uri(format!("http://{authority}{path}{}", request.target)),
         }
         .header(ACCEPT, HeaderValue::from_static(accepted));
-        if let Some(token) = self.token() {
+        if let Some(token) = request.token.cloned().or_else(|| self.token()) {
             builder = builder.header(meta::TOKEN, token);
         }
         if let Some(authorization) = &self.authorization {

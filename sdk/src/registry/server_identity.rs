@@ -24,7 +24,7 @@ impl Transport {
         }
         let (method, body) = (&Method::OPTIONS, &Bytes::new());
         let (idempotency, kind) = (Idempotency::Safe, RequestKind::Other);
-        let request = ApiRequest { method, target: OWN_ROUTE, body, idempotency, timeout, kind };
+        let request = ApiRequest { method, target: OWN_ROUTE, body, idempotency, timeout, kind, token: None };
         match self.send_to(&server, request).await {
             Ok(response) if response.status.is_server_error() => false,
             Ok(response) => *known.insert(response.status.is_success()),

@@ -17,6 +17,7 @@ use super::api_request::{ApiRequest, ApiResponse, Failure, Idempotency, RequestK
 use super::connection_limits::{ConnectionLimits, Turn};
 use super::http2_detection::{ServerProtocol, StreamSlot, detect_protocol};
 use super::line_stream::{Followed, LineStream};
+use super::login::Login;
 use super::round_trip::{self, Requester, is_change_stream};
 use super::servers::{Server, Servers};
 use super::streamed_response::StreamedResponse;
@@ -28,6 +29,9 @@ const PING: Ping = Ping { interval: Duration::from_millis(2500), timeout: Durati
 
 /// How long each further server may take for a read to which one without a leader has responded.
 const BETTER_RESPONSE_MAX: Duration = Duration::from_millis(500);
+
+/// The time limit of a login or a logout.
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Settings of a [`Transport`].
 #[derive(Debug, Clone)]
@@ -89,6 +93,7 @@ impl Transport {
             requester: Requester {
                 token: settings.token,
                 token_file: None,
+                login: None,
                 authorization: settings.authorization,
                 tasks: Tasks::default(),
             },
@@ -101,8 +106,9 @@ impl Transport {
         })
     }
 
-    pub(crate) fn with_token_file(mut self, file: Option<Arc<TokenFile>>) -> Self {
+    pub(crate) fn with_tokens(mut self, file: Option<Arc<TokenFile>>, login: Option<Arc<Login>>) -> Self {
         self.requester.token_file = file;
+        self.requester.login = login;
         self
     }
 
@@ -119,7 +125,27 @@ impl Transport {
 
     /// Returns whether a request was refused whose token has been replaced since, as may happen while it waits.
     fn has_newer_token(&self, response: &ApiResponse, sent: Option<&HeaderValue>) -> bool {
+        if let Some(login) = &self.requester.login {
+            login.observe(response, sent);
+        }
         response.status == StatusCode::FORBIDDEN && self.token().as_ref() != sent
+    }
+
+    /// Logs in if that is due. Fails only if the client is left without a token.
+    async fn log_in(&self) -> Result<(), Error> {
+        let Some(login) = &self.requester.login else { return Ok(()) };
+        Box::pin(login.renew(|target, token, body| self.post(target, token, body))).await
+    }
+
+    /// Deletes the token of a login.
+    pub(crate) async fn log_out(&self) {
+        if let Some(login) = &self.requester.login {
+            login.end(|target, token, body| self.post(target, token, body)).await;
+        }
+    }
+
+    async fn post(&self, target: &str, token: HeaderValue, body: Bytes) -> Result<ApiResponse, Error> {
+        self.send_as(&token, &Method::POST, target, &body, LOGIN_TIMEOUT).await
     }
 
     /// Returns the servers as configured.
@@ -149,10 +175,20 @@ impl Transport {
         idempotency: Idempotency,
         timeout: Duration,
     ) -> Result<ApiResponse, Error> {
-        let idempotency = if method.is_safe() { Idempotency::Safe } else { idempotency };
-        let reads = method.is_safe() && !is_blocking_query(target);
-        let kind = if reads { RequestKind::Read } else { RequestKind::Other };
-        self.send_to_any(ApiRequest { method, target, body, idempotency, timeout, kind }).await
+        self.send_with_own_token(ApiRequest::new(method, target, body, idempotency, timeout)).await
+    }
+
+    /// Sends a request as [`Self::send`], with another token than the client's.
+    pub(crate) async fn send_as(
+        &self,
+        token: &HeaderValue,
+        method: &Method,
+        target: &str,
+        body: &Bytes,
+        timeout: Duration,
+    ) -> Result<ApiResponse, Error> {
+        let request = ApiRequest::new(method, target, body, Idempotency::Unsafe, timeout);
+        self.send_to_any(ApiRequest { token: Some(token), ..request }).await
     }
 
     /// Sends a blocking query. All queries of a client share one connection to a server that supports HTTP/2; there are
@@ -163,18 +199,20 @@ impl Transport {
     pub(crate) async fn wait(&self, target: &str, timeout: Duration) -> Result<ApiResponse, Error> {
         let (method, body, idempotency) = (&Method::GET, &Bytes::new(), Idempotency::Safe);
         let kind = RequestKind::BlockingQuery;
-        self.send_to_any(ApiRequest { method, target, body, idempotency, timeout, kind }).await
+        self.send_with_own_token(ApiRequest { method, target, body, idempotency, timeout, kind, token: None }).await
     }
 
     /// Sends a blocking query to which the server may respond with a change stream. None if there is no response, or
     /// the server does not support HTTP/2: each stream would need a connection of its own. The query is then sent by
     /// [`Self::wait`], to the other servers, too.
     pub(crate) async fn follow(&self, target: &str, timeout: Duration) -> Option<Followed> {
+        self.log_in().await.ok()?;
         self.resolve(true).await;
         let server = self.preferred()?;
         let ServerProtocol::Http2 { streams } = self.protocol(&server).await else { return None };
         let (method, body, idempotency) = (&Method::GET, &Bytes::new(), Idempotency::Safe);
-        let request = ApiRequest { method, target, body, idempotency, timeout, kind: RequestKind::ChangeStream };
+        let request =
+            ApiRequest { method, target, body, idempotency, timeout, kind: RequestKind::ChangeStream, token: None };
         let slot = StreamSlot::take(&server.stream_slots, streams);
         let token = self.token();
         let opened = self.requester.begin(&self.shared, (server.id, slot.connection()), &server, request, false);
@@ -254,6 +292,18 @@ impl Transport {
         }
     }
 
+    /// Sends a request, and again if its token has been replaced meanwhile.
+    async fn send_with_own_token(&self, request: ApiRequest<'_>) -> Result<ApiResponse, Error> {
+        loop {
+            self.log_in().await?;
+            let token = self.token();
+            let response = self.send_to_any(request).await?;
+            if !self.has_newer_token(&response, token.as_ref()) {
+                return Ok(response);
+            }
+        }
+    }
+
     async fn send_to_any(&self, request: ApiRequest<'_>) -> Result<ApiResponse, Error> {
         self.resolve(request.kind == RequestKind::BlockingQuery).await;
         let order = self.servers.order(request.kind == RequestKind::Read);
@@ -263,15 +313,11 @@ impl Transport {
             // With a response in hand, a server that hangs must not hold up the read.
             let timeout = if leaderless.is_some() { request.timeout.min(BETTER_RESPONSE_MAX) } else { request.timeout };
             let request = ApiRequest { timeout, ..request };
-            let token = self.token();
             let (tried, result) = match (request.kind, others.first()) {
                 // Boxed, because many of these futures exist at the same time, most of them waiting.
                 (RequestKind::Read, Some(second)) => Box::pin(self.send_hedged(first, second, request)).await,
                 _ => (1, Box::pin(self.send_to(first, request)).await),
             };
-            if result.as_ref().is_ok_and(|response| self.has_newer_token(response, token.as_ref())) {
-                continue;
-            }
             rest = &rest[tried.min(rest.len())..];
             let idempotent = request.idempotency == Idempotency::Safe;
             match result {
@@ -283,7 +329,10 @@ impl Transport {
                     leaderless.get_or_insert(response);
                 }
                 Ok(response) => return Ok(response),
-                Err(failure) if failure.unsent || idempotent => last = Some(Err(failure.error)),
+                // A server's error says more than the silence of the next one.
+                Err(failure) if failure.unsent || idempotent => {
+                    last = last.filter(Result::is_ok).or(Some(Err(failure.error)));
+                }
                 Err(failure) => return Err(failure.error),
             }
         }
@@ -312,13 +361,13 @@ impl Transport {
         tokio::pin!(hedge);
         let is_good = |result: &Result<ApiResponse, Failure>| matches!(result, Ok(response) if !response.status.is_server_error());
         tokio::select! {
-            result = &mut original => (2, if is_good(&result) { result } else { hedge.await }),
+            result = &mut original => (2, if is_good(&result) { result } else { hedge.await.or(result) }),
             result = &mut hedge => {
                 if is_good(&result) {
                     self.servers.record(first, |ranking, position, now| ranking.slower_than(position, begun.elapsed(), now));
                     return (2, result);
                 }
-                (2, original.await)
+                (2, original.await.or(result))
             }
         }
     }
@@ -405,7 +454,7 @@ impl Transport {
         timeout: Duration,
     ) -> Result<StreamedResponse, Error> {
         let (idempotency, kind) = (Idempotency::Unsafe, RequestKind::Other);
-        self.open_any(ApiRequest { method, target, body, idempotency, timeout, kind }).await
+        self.open_any(ApiRequest { method, target, body, idempotency, timeout, kind, token: None }).await
     }
 
     /// Sends a PUT request with a streamed body to the first reachable server, once.
@@ -416,7 +465,9 @@ impl Transport {
         timeout: Duration,
     ) -> Result<ApiResponse, Error> {
         let (idempotency, kind) = (Idempotency::Unsafe, RequestKind::Other);
-        let request = ApiRequest { method: &Method::PUT, target, body: &Bytes::new(), idempotency, timeout, kind };
+        let request =
+            ApiRequest { method: &Method::PUT, target, body: &Bytes::new(), idempotency, timeout, kind, token: None };
+        self.log_in().await?;
         self.servers.refresh(false).await;
         let (pool, mut last) = (Pool::new(self.pool.settings().clone()), Error::Closed);
         for server in self.servers.order(false) {
@@ -437,7 +488,7 @@ impl Transport {
     pub(crate) async fn open_presence(&self, timeout: Duration) -> Result<Option<(u64, StreamedResponse)>, Error> {
         let (method, target, body) = (&Method::GET, "/v1/agent/presence", &Bytes::new());
         let (idempotency, kind) = (Idempotency::Safe, RequestKind::ChangeStream);
-        let request = ApiRequest { method, target, body, idempotency, timeout, kind };
+        let request = ApiRequest { method, target, body, idempotency, timeout, kind, token: None };
         let response = self.open_any(request).await?;
         if response.status.is_server_error() {
             return response.whole().await?.success(&request.doing()).map(|_| None);
@@ -448,6 +499,7 @@ impl Transport {
 
     async fn open_any(&self, request: ApiRequest<'_>) -> Result<StreamedResponse, Error> {
         let timeout = request.timeout;
+        self.log_in().await?;
         self.servers.refresh(false).await;
         let mut last = Error::Closed;
         for server in self.servers.order(false) {

@@ -71,6 +71,9 @@ impl World {
 
     async fn serve(self, mut listener: MemoryListener) {
         while let Some((authority, stream)) = listener.accept().await {
+            if authority == "broken:80" {
+                continue;
+            }
             let world = self.clone();
             tokio::spawn(async move {
                 let service = service_fn(move |request: Request<Incoming>| {
@@ -201,6 +204,17 @@ async fn an_early_call_waits_for_the_first_snapshot() {
     assert_eq!(error.reason, Reason::NoEndpoint);
     assert!(began.elapsed() < Duration::from_secs(3), "{:?}", began.elapsed());
     client.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_retry_leaves_a_canary_whose_only_instance_fails() {
+    let world = World::start();
+    world.add("web", "old", "v1");
+    world.add("web", "broken", "v2");
+    world.put(subsets());
+    world.put(split(50.0, 50.0));
+    let (_client, web) = world.web().await;
+    assert_eq!(tally(&web, 10).await, [("old".to_owned(), 10)].into());
 }
 
 #[tokio::test(start_paused = true)]
