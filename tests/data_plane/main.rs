@@ -26,6 +26,7 @@ mod failover;
 mod https_collector;
 mod intentions;
 mod local_application;
+mod login;
 mod matrix;
 mod mesh_calls;
 mod presence;

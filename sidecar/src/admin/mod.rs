@@ -1,5 +1,6 @@
 //! The admin port: readiness, liveness and metrics for operators, user events for the local application.
 
+pub(crate) mod drain;
 mod events;
 mod response;
 mod server;

@@ -1,5 +1,5 @@
 //! Serves the admin port: `/`, `/ready`, `/live`, `/metrics`, `/upstreams`, `/config`, `/certificates`, `/events`.
-//! Read-only, on the main thread.
+//! Read-only apart from `drain`, on the main thread.
 //!
 //! Ready means: the application is registered, if configured, and every upstream has an instance to call, unless it may
 //! start empty. Run by `server`.
@@ -18,6 +18,7 @@ use parking_lot::RwLock;
 use serde_json::Value;
 use tokio::sync::{Semaphore, watch};
 
+use super::drain::DrainHooks;
 use super::events::Events;
 use super::response::{Body, json, text};
 use super::state;
@@ -45,6 +46,8 @@ pub(crate) struct Admin {
     pub(crate) phase: watch::Receiver<ShutdownPhase>,
     /// User events, for the local application.
     pub(crate) events: Events,
+    /// The hooks of a pod, if they are on.
+    pub(crate) hooks: Option<DrainHooks>,
     /// The settings in effect.
     pub(crate) settings: Arc<RwLock<Value>>,
     /// The identity for mutual TLS, if there is one.
@@ -58,8 +61,8 @@ impl Admin {
         loop {
             // The semaphore is never closed.
             let Ok(permit) = Arc::clone(&permits).acquire_owned().await else { return };
-            let socket = match listener.accept().await {
-                Ok((socket, _)) => socket,
+            let (socket, is_local) = match listener.accept().await {
+                Ok((socket, peer)) => (socket, peer.to_canonical().is_loopback()),
                 Err(error) => {
                     tracing::warn!(
                         error = &error as &dyn std::error::Error,
@@ -73,7 +76,7 @@ impl Admin {
             tokio::spawn(async move {
                 let service = service_fn(move |request| {
                     let (admin, request) = (Arc::clone(&admin), RequestBody::of(request, None));
-                    async move { Ok::<_, Infallible>(admin.answer(&request).await) }
+                    async move { Ok::<_, Infallible>(admin.answer(&request, is_local).await) }
                 });
                 let mut builder = http1::Builder::new();
                 builder.timer(TokioTimer::new()).header_read_timeout(HEADER_TIMEOUT);
@@ -84,7 +87,13 @@ impl Admin {
         }
     }
 
-    async fn answer<B>(&self, request: &Request<B>) -> Response<Body> {
+    async fn answer<B>(&self, request: &Request<B>, is_local: bool) -> Response<Body> {
+        match (&self.hooks, request.method(), request.uri().path()) {
+            (Some(hooks), &Method::POST, "/drain") => return hooks.begin(is_local).await,
+            (Some(hooks), &Method::GET, "/drained") => return hooks.wait().await,
+            (None, _, "/drain" | "/drained") => return text(StatusCode::NOT_FOUND, "this path needs --drain-hooks\n"),
+            _ => {}
+        }
         if !matches!(*request.method(), Method::GET | Method::HEAD) {
             return text(StatusCode::METHOD_NOT_ALLOWED, "method not allowed; use GET\n");
         }

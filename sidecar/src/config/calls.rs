@@ -163,6 +163,10 @@ pub(crate) struct CallsLayer {
 }
 
 impl CallsLayer {
+    pub(super) fn in_zone(zone: Option<String>) -> Self {
+        Self { zone, ..Self::default() }
+    }
+
     /// Merges two layers; values of this one take precedence.
     pub(super) fn or(self, lower: CallsLayer) -> CallsLayer {
         CallsLayer {

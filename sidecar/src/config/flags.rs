@@ -8,7 +8,8 @@ use std::path::PathBuf;
 use clap::Parser;
 
 use super::calls::{CallsLayer, EjectionLayer};
-use super::layer::{InboundLayer, Layer, ServiceLayer, TimeoutsLayer, UpstreamLayer};
+use super::inbound::InboundLayer;
+use super::layer::{Layer, ServiceLayer, TimeoutsLayer, UpstreamLayer};
 use super::log::LogLayer;
 use super::upstream::{Policy, UpstreamConfig};
 use super::value::{Listen, Parsed, Time};
@@ -29,6 +30,14 @@ pub struct Flags {
     /// File with the token for the control node [env also: CALLBOARD_HTTP_TOKEN, CONSUL_HTTP_TOKEN]
     #[arg(long, value_name = "FILE", env = "CALLBOARD_HTTP_TOKEN_FILE")]
     token_file: Option<PathBuf>,
+
+    /// Obtain the token by a login with this auth method
+    #[arg(long, value_name = "NAME", env = "CALLBOARD_SIDECAR_AUTH_METHOD")]
+    auth_method: Option<String>,
+
+    /// File with the bearer token for that login [default: the token of the pod's service account]
+    #[arg(long, value_name = "FILE", env = "CALLBOARD_SIDECAR_BEARER_TOKEN_FILE")]
+    bearer_token_file: Option<PathBuf>,
 
     /// Datacenter to query
     #[arg(long, value_name = "NAME", env = "CALLBOARD_SIDECAR_DATACENTER")]
@@ -97,6 +106,22 @@ pub struct Flags {
     /// Address of that node
     #[arg(long, value_name = "ADDRESS", env = "CALLBOARD_SIDECAR_NODE_ADDRESS", help_heading = "Local application")]
     node_address: Option<String>,
+
+    /// Zone of the application: it is registered, and calls prefer it
+    #[arg(long, value_name = "NAME", env = "CALLBOARD_SIDECAR_ZONE", help_heading = "Local application")]
+    zone: Option<String>,
+
+    /// Accept the application's callers at this address, which is registered instead of its port
+    #[arg(long, value_name = "ADDRESS:PORT", env = "CALLBOARD_SIDECAR_INBOUND", help_heading = "Local application")]
+    inbound: Option<Listen>,
+
+    /// Require mutual TLS and an intention from those callers
+    #[arg(long, requires = "inbound", help_heading = "Local application")]
+    mesh: bool,
+
+    /// Serve /drain and /drained at the admin port, for the preStop hooks of a pod
+    #[arg(long, help_heading = "Local application")]
+    drain_hooks: bool,
 
     /// Local port for a service, repeatable:
     /// NAME=ADDRESS:PORT[,protocol=http|http1|http2|grpc|tcp][,policy=POLICY][,start-empty] where POLICY is
@@ -174,6 +199,8 @@ impl std::str::FromStr for ApplicationPort {
 impl Flags {
     /// Converts the flags to the uppermost layer.
     pub(super) fn into_layer(self) -> Result<Layer, Error> {
+        // A pod on a node without a zone gets an empty variable.
+        let zone = self.zone.filter(|zone| !zone.is_empty());
         let mut meta = BTreeMap::new();
         for pair in self.meta {
             let Some((key, value)) = pair.split_once('=') else {
@@ -185,6 +212,9 @@ impl Flags {
             control: self.control,
             token: None,
             token_file: self.token_file,
+            auth_method: self.auth_method,
+            bearer_token_file: self.bearer_token_file,
+            drain_hooks: self.drain_hooks,
             datacenter: self.datacenter,
             cache_dir: self.cache_dir,
             service: ServiceLayer {
@@ -194,6 +224,7 @@ impl Flags {
                 address: self.address,
                 tags: self.tags,
                 meta,
+                zone: zone.clone(),
                 check_http: self.check_http,
                 check_tcp: self.check_tcp.then_some(true),
                 check_interval: self.check_interval,
@@ -202,9 +233,9 @@ impl Flags {
                 node: self.node,
                 node_address: self.node_address,
             },
-            inbound: InboundLayer::default(),
+            inbound: InboundLayer::at(self.inbound, self.mesh),
             upstreams: self.upstreams.into_iter().map(|upstream| UpstreamLayer::Short(Parsed(upstream))).collect(),
-            calls: CallsLayer::default(),
+            calls: CallsLayer::in_zone(zone),
             ejection: EjectionLayer::default(),
             access_log: LogLayer::default(),
             trace_sample: None,

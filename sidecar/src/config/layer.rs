@@ -7,7 +7,7 @@ use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use callboard::config::token_source_from_env;
+use callboard::config::{SERVICE_ACCOUNT_TOKEN, token_source_from_env};
 use schemars::JsonSchema;
 use serde::de::value::MapAccessDeserializer;
 use serde::de::{MapAccess, Visitor};
@@ -16,11 +16,12 @@ use serde::{Deserialize, Deserializer};
 use super::address::ListenAddress;
 use super::calls::{CallConfig, CallsLayer, EjectionLayer};
 use super::check::check;
+use super::inbound::InboundLayer;
 use super::log::LogLayer;
 use super::selection::Selection;
-use super::settings::{Config, ControlConfig, InboundConfig, OutboundConfig, ServiceConfig, Timeouts};
+use super::settings::{Config, ControlConfig, OutboundConfig, ServiceConfig, Timeouts};
 use super::upstream::{Policy, Protocol, UpstreamConfig};
-use super::value::{Listen, Parsed, ProxyProtocol, Time};
+use super::value::{Listen, Parsed, Time};
 use crate::error::Error;
 
 /// The settings of a sidecar. Flags and environment variables take precedence.
@@ -34,6 +35,13 @@ pub(crate) struct Layer {
     pub(crate) token: Option<String>,
     /// File with the token for the control nodes. A replaced file takes effect without a reload.
     pub(crate) token_file: Option<PathBuf>,
+    /// Auth method for a login, whose token takes the place of any other. Default: no login.
+    pub(crate) auth_method: Option<String>,
+    /// File with the bearer token for that login. Default: the token of the pod's service account.
+    pub(crate) bearer_token_file: Option<PathBuf>,
+    /// Whether the admin port serves `/drain` and `/drained`, for the hooks of a pod. Default: false.
+    #[serde(default)]
+    pub(crate) drain_hooks: bool,
     /// Datacenter to query. Default: the control node's datacenter.
     pub(crate) datacenter: Option<String>,
     /// Directory for the last known catalog and the mesh identity with its key, for a start without a control node.
@@ -99,6 +107,8 @@ pub(crate) struct ServiceLayer {
     /// Free key-value pairs.
     #[serde(default)]
     pub(crate) meta: BTreeMap<String, String>,
+    #[serde(skip)]
+    pub(crate) zone: Option<String>,
     /// Path of the application that must respond with a 2xx status, such as `/health`.
     pub(crate) check_http: Option<String>,
     /// Whether the port must accept connections. Default: false.
@@ -116,77 +126,6 @@ pub(crate) struct ServiceLayer {
     pub(crate) node: Option<String>,
     /// Address of that node.
     pub(crate) node_address: Option<String>,
-}
-
-/// A port in front of the local application: it limits requests, tells callers the load, and lets requests in flight
-/// finish in a drain.
-#[derive(Debug, Default, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct InboundLayer {
-    /// Address for callers, such as `0.0.0.0:21000`. Default: no such port.
-    #[schemars(with = "Option<String>")]
-    listen: Option<Listen>,
-    /// Protocol of the application: `http`, `http1`, `http2`, `grpc` or `tcp`. It is registered, so that
-    /// callers follow it. Default: `http`, which is HTTP/2 for gRPC and where `service-defaults` say so.
-    #[schemars(with = "Option<String>")]
-    protocol: Option<Parsed<Protocol>>,
-    /// Concurrent requests; further ones are refused with 503, and their callers try another instance. Default: no limit.
-    requests_max: Option<u32>,
-    /// Whether callers need a certificate of the registry's CA, and the permission of its intentions. Default: false.
-    #[serde(default)]
-    mesh: bool,
-    /// With `mesh`: exact paths whose GET and HEAD need no certificate, such as `/metrics`. Default: none.
-    #[serde(default)]
-    expose: Vec<String>,
-    /// Where the application listens: `ADDRESS:PORT` or `unix:/PATH`. Default: `service.port` on 127.0.0.1.
-    #[schemars(with = "Option<String>")]
-    application: Option<Listen>,
-    /// Whether connections begin with a header of the PROXY protocol, as load balancers send it: the log then has the address
-    /// of the client. Default: false.
-    #[serde(default)]
-    accept_proxy_protocol: bool,
-    /// With `protocol = "tcp"`: begins each connection to the application with the client's address, as a header of the PROXY
-    /// protocol, `v1` or `v2`. Default: no header.
-    send_proxy_protocol: Option<ProxyProtocol>,
-}
-
-impl InboundLayer {
-    fn finish(self, has_service: bool) -> Result<Option<InboundConfig>, Error> {
-        let listen = match self.listen {
-            None if self.protocol.is_some() || self.requests_max.is_some() || !self.expose.is_empty() => {
-                return Err(Error::usage("inbound needs the address for callers: inbound.listen"));
-            }
-            None => return Ok(None),
-            Some(Listen(ListenAddress::Tcp(address))) => address,
-            Some(Listen(other)) => {
-                return Err(Error::usage(format!("inbound.listen must be an address with a port, not {other}")));
-            }
-        };
-        if !has_service {
-            return Err(Error::usage("inbound.listen is given, but no service: service.name"));
-        }
-        if self.requests_max == Some(0) {
-            return Err(Error::usage("inbound.requests_max must be at least 1"));
-        }
-        let protocol = self.protocol.map(|Parsed(protocol)| protocol).unwrap_or_default();
-        if let Some(path) = self.expose.iter().find(|path| !path.starts_with('/') || path.contains(['?', '*'])) {
-            return Err(Error::usage(format!("inbound.expose takes exact paths such as /metrics, not {path:?}")));
-        }
-        if protocol == Protocol::Tcp && !self.expose.is_empty() {
-            return Err(Error::usage("inbound.expose needs an HTTP protocol, because TCP has no paths"));
-        }
-        let requests_max = self.requests_max.unwrap_or(u32::MAX);
-        Ok(Some(InboundConfig {
-            listen,
-            protocol,
-            requests_max,
-            mesh: self.mesh,
-            expose: self.expose,
-            application: self.application.map(|Listen(address)| address),
-            accept_proxy_protocol: self.accept_proxy_protocol,
-            send_proxy_protocol: self.send_proxy_protocol,
-        }))
-    }
 }
 
 /// A service with a local port: the text `NAME=ADDRESS:PORT[,protocol=…][,policy=…][,start-empty]`, or a table.
@@ -341,10 +280,13 @@ impl Layer {
             control: either(self.control, lower.control),
             token,
             token_file,
+            auth_method: self.auth_method.or(lower.auth_method),
+            bearer_token_file: self.bearer_token_file.or(lower.bearer_token_file),
+            drain_hooks: self.drain_hooks || lower.drain_hooks,
             datacenter: self.datacenter.or(lower.datacenter),
             cache_dir: self.cache_dir.or(lower.cache_dir),
             service: self.service.or(lower.service),
-            inbound: lower.inbound,
+            inbound: self.inbound.or(lower.inbound),
             upstreams: either(self.upstreams, lower.upstreams),
             calls: self.calls.or(lower.calls),
             ejection: lower.ejection,
@@ -373,6 +315,10 @@ impl Layer {
             },
             None => (self.token, None),
         };
+        let login = match (self.auth_method, self.bearer_token_file) {
+            (None, Some(_)) => return Err(Error::usage("bearer_token_file is given, but no auth_method")),
+            (method, file) => method.map(|method| (method, file.unwrap_or_else(|| SERVICE_ACCOUNT_TOKEN.into()))),
+        };
         let servers = either(self.control, defaults.control.servers);
         let domain = self.domain.unwrap_or_else(|| "consul".to_owned());
         let domain = domain.trim_matches('.').to_ascii_lowercase();
@@ -392,6 +338,7 @@ impl Layer {
                 servers,
                 token,
                 token_file,
+                login,
                 datacenter: self.datacenter,
                 cache_dir: self.cache_dir,
             },
@@ -413,6 +360,7 @@ impl Layer {
                     return Err(Error::usage(format!("admin must be an address with a port, not {other}")));
                 }
             },
+            drain_hooks: self.drain_hooks,
             threads: self.threads.unwrap_or(defaults.threads),
             timeouts: self.timeouts.finish(),
             connections_max: self.connections_max.unwrap_or(defaults.connections_max),
@@ -431,6 +379,7 @@ impl ServiceLayer {
             address: self.address.or(lower.address),
             tags: either(self.tags, lower.tags),
             meta: if self.meta.is_empty() { lower.meta } else { self.meta },
+            zone: self.zone,
             check_http: self.check_http.or(lower.check_http),
             check_tcp: self.check_tcp.or(lower.check_tcp),
             check_interval: self.check_interval.or(lower.check_interval),
@@ -473,7 +422,7 @@ impl ServiceLayer {
             id: self.id,
             address: self.address,
             tags: self.tags,
-            meta: self.meta,
+            meta: self.meta.into_iter().chain(self.zone.map(|zone| ("zone".to_owned(), zone))).collect(),
             check_http: self.check_http,
             check_tcp: self.check_tcp.unwrap_or(false),
             check_interval: interval,

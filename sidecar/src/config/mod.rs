@@ -9,6 +9,7 @@ mod calls;
 mod check;
 mod file;
 mod flags;
+mod inbound;
 mod layer;
 mod load;
 mod log;

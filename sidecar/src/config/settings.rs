@@ -32,6 +32,8 @@ pub struct Config {
     pub trace_sample: Option<u8>,
     /// Where `/ready`, `/live` and `/metrics` are served.
     pub admin: SocketAddr,
+    /// Whether the admin port serves `/drain` and `/drained`.
+    pub drain_hooks: bool,
     /// Worker threads, each with its own listeners and connections.
     pub threads: usize,
     /// Time limits.
@@ -52,6 +54,7 @@ impl Default for Config {
             access_log: LogConfig::default(),
             trace_sample: None,
             admin: SocketAddr::from(([127, 0, 0, 1], 0)),
+            drain_hooks: false,
             threads: 1,
             timeouts: Timeouts::default(),
             connections_max: 10_000,
@@ -83,6 +86,7 @@ impl Config {
             ("access_log", self.access_log != new.access_log),
             ("trace_sample", self.trace_sample != new.trace_sample),
             ("admin", self.admin != new.admin),
+            ("drain_hooks", self.drain_hooks != new.drain_hooks),
             ("threads", self.threads != new.threads),
             ("connections_max", self.connections_max != new.connections_max),
             ("timeouts (request_header, idle, discover)", timeouts(self) != timeouts(new)),
@@ -101,6 +105,8 @@ pub struct ControlConfig {
     pub token: Option<String>,
     /// A file with the token, which is followed and takes precedence.
     pub token_file: Option<PathBuf>,
+    /// The auth method and the file with the bearer token for a login, which takes precedence over both.
+    pub login: Option<(String, PathBuf)>,
     /// The datacenter to query; by default the control node's own.
     pub datacenter: Option<String>,
     /// The directory for the last known catalog, which serves a start without a control node.
@@ -113,6 +119,7 @@ impl Default for ControlConfig {
             servers: vec!["http://127.0.0.1:8500".to_owned()],
             token: None,
             token_file: None,
+            login: None,
             datacenter: None,
             cache_dir: None,
         }

@@ -18,6 +18,9 @@ impl Config {
         let outbound = self.outbound.as_ref();
         let mut shown = object([
             ("control", json!(self.control.servers)),
+            ("auth_method", json!(self.control.login.as_ref().map(|(method, _)| method))),
+            ("bearer_token_file", json!(self.control.login.as_ref().map(|(_, file)| file))),
+            ("drain_hooks", json!(self.drain_hooks)),
             ("datacenter", json!(self.control.datacenter)),
             ("cache_dir", json!(self.control.cache_dir)),
             ("service", self.service.as_ref().map(service).into()),

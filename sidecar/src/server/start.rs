@@ -24,6 +24,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::registration::{Continued, InboundPorts, Registration};
 use super::stop::Stop;
+use crate::admin::drain::DrainHooks;
 use crate::admin::{Admin, Events};
 use crate::clients::accept::{ListenerTarget, OpenListener};
 use crate::config::{Config, ListenAddress, Protocol, Timeouts, check};
@@ -184,7 +185,7 @@ impl Server {
 
     async fn serve(self, lifecycle: Lifecycle) -> Result<(), Error> {
         let Server { mut config, source, addresses, admin, outbound, inbound, upstreams, predecessor } = self;
-        let Lifecycle { mut shutdown, mut reloads, mut replacements, before_close } = lifecycle;
+        let Lifecycle { mut shutdown, mut reloads, mut replacements, mut before_close } = lifecycle;
         let shared = config.outbound.as_ref();
         let settings = Settings {
             protocol: Protocol::Auto,
@@ -240,6 +241,7 @@ impl Server {
         let events = Events::new(client.clone(), end.clone());
         let registration = Registration::start(&config, addresses.admin, inbound_ports, client, continued).await?;
         let settings_shown = Arc::new(RwLock::new(config.to_json()));
+        let hooks = DrainHooks::default();
         let admin_task = tokio::spawn(
             Arc::new(Admin {
                 directory: Arc::clone(&directory),
@@ -247,6 +249,7 @@ impl Server {
                 registration: registration.state(),
                 phase: phase.subscribe(),
                 events,
+                hooks: config.drain_hooks.then(|| hooks.clone()),
                 settings: Arc::clone(&settings_shown),
                 mesh,
             })
@@ -268,6 +271,11 @@ impl Server {
         let outcome = loop {
             tokio::select! {
                 () = &mut shutdown => break Ok(()),
+                () = hooks.requested() => {
+                    before_close = Some(Box::pin(hooks.clone().until_stopped(before_close, shutdown)));
+                    shutdown = Box::pin(std::future::pending());
+                    break Ok(());
+                }
                 // A worker ends early only when it could not start, or through a bug.
                 ended = running.next() => break ended.unwrap_or(Ok(())).and(Err(Error::WorkerLost)),
                 error = registration.refused() => break Err(error),
@@ -485,6 +493,9 @@ fn client_builder(config: &Config) -> ClientBuilder {
     }
     // Consul's environment variables supply the token and TLS, unless the settings do.
     builder = builder.or_env();
+    if let Some((method, file)) = &control.login {
+        builder = builder.login(method, file);
+    }
     if let Some(datacenter) = &control.datacenter {
         builder = builder.datacenter(datacenter);
     }

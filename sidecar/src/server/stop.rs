@@ -63,7 +63,7 @@ impl Stop<'_> {
             if let Some(ended) = end_application
                 && timeout_at(deadline, ended).await.is_err()
             {
-                tracing::warn!(after = ?self.drain, "drain time exceeded by the application; killing it");
+                tracing::warn!(after = ?self.drain, "drain time exceeded by the application; killing it if it is a child process");
             }
             self.phase.send_replace(ShutdownPhase::Closing);
             self.finish(deadline).await;

@@ -58,6 +58,12 @@ enum Command {
         #[command(flatten)]
         flags: Box<Flags>,
     },
+    /// Drain the sidecar of this pod, and wait for its last inbound request; it needs --drain-hooks
+    #[command(after_help = "Examples:\n  callboard-sidecar drain 9102")]
+    Drain {
+        /// Its admin port
+        port: u16,
+    },
     /// Print the JSON schema of the settings file
     #[command(after_help = "Examples:\n  callboard-sidecar schema > sidecar.schema.json")]
     Schema,
@@ -90,6 +96,7 @@ fn main() -> ExitCode {
         None => start(arguments.flags, &[], &[]),
         Some(Command::Run { flags, forward_signal, command }) => start(*flags, &command, &forward_signal),
         Some(Command::Check { flags }) => Config::load(*flags).map(|_| ExitCode::SUCCESS).map_err(Into::into),
+        Some(Command::Drain { port }) => drain(port).map(|()| ExitCode::SUCCESS),
         Some(Command::Schema) => print(&format!("{:#}\n", Config::schema())).map(|()| ExitCode::SUCCESS),
         Some(Command::Completion { shell }) => {
             let mut script = Vec::new();
@@ -150,6 +157,20 @@ fn with_two_dashes(mut words: Vec<OsString>) -> Vec<OsString> {
 fn print(text: &str) -> anyhow::Result<()> {
     let mut stdout = std::io::stdout();
     stdout.write_all(text.as_bytes()).and_then(|()| stdout.flush()).context("writing to standard output")
+}
+
+fn drain(port: u16) -> anyhow::Result<()> {
+    // The sidecar ends its drain in time, and the kubelet this command.
+    const PATIENCE: std::time::Duration = std::time::Duration::from_secs(3600);
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().context("starting the runtime")?;
+    runtime.block_on(async {
+        let admin = callboard::config::ClientBuilder::default()
+            .watch_thread(false)
+            .server(format!("127.0.0.1:{port}"))
+            .build()?;
+        admin.request_within(http::Method::POST, "/drain", "", PATIENCE).await?.success("draining")?;
+        Ok(())
+    })
 }
 
 /// Runs the sidecar, and the application if there is a command for it.
