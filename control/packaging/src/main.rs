@@ -1,6 +1,7 @@
 //! Builds the Debian packages of the control node and the sidecar, with static binaries that run on every distribution,
-//! and the directories from which their container images are built.
+//! or their container images.
 
+mod image;
 mod licences;
 mod programs;
 
@@ -21,6 +22,9 @@ struct Arguments {
     /// Directory for the packages
     #[arg(long, value_name = "DIR", default_value = "target/debian")]
     out: PathBuf,
+    /// Build the container images as archives, instead of the packages
+    #[arg(long)]
+    images: bool,
     /// Take the binaries from this directory instead of building them
     #[arg(long, value_name = "DIR")]
     programs: Option<PathBuf>,
@@ -121,6 +125,12 @@ fn main() -> Result<()> {
         Some(folder) => folder,
         None => programs::build(&target)?,
     };
+    if arguments.images {
+        for package in &PACKAGES {
+            print_path(&package.image(&packed, &target, &arguments.maintainer, &arguments.out)?);
+        }
+        return Ok(());
+    }
     let native = if is_native { packed.clone() } else { programs::build(&host)? };
     let programs = Programs { packed, native };
     for package in &PACKAGES {
@@ -154,9 +164,7 @@ impl Package {
     fn assemble(&self, programs: &Programs, target: &str, maintainer: &str, out: &Path) -> Result<PathBuf> {
         let (version, architecture) = (VERSION, architecture_of(target)?);
         let root = out.join(self.name);
-        if root.exists() {
-            fs::remove_dir_all(&root).with_context(|| format!("emptying {}", root.display()))?;
-        }
+        empty(&root)?;
         let program = programs.packed.join(self.name);
         let bytes = fs::read(&program).with_context(|| format!("reading {}", program.display()))?;
         write(&root, &format!("usr/bin/{}", self.name), &bytes, 0o755)?;
@@ -191,6 +199,19 @@ impl Package {
         let path = out.join(format!("{name}_{version}_{architecture}.deb"));
         output(Command::new("dpkg-deb").args(["--root-owner-group", "--build"]).arg(&root).arg(&path))?;
         Ok(path)
+    }
+
+    /// Makes the archive of the container image and returns its path.
+    fn image(&self, programs: &Path, target: &str, maintainer: &str, out: &Path) -> Result<PathBuf> {
+        let draft = out.join("image");
+        empty(&draft)?;
+        let program = programs.join(self.name);
+        let bytes = fs::read(&program).with_context(|| format!("reading {}", program.display()))?;
+        self.document(target, maintainer, &draft)?;
+        self.container_folder(&bytes, &draft, out)?;
+        let path = out.join(format!("{}.tar", self.name));
+        image::build(&out.join("container").join(self.name), self.name, architecture_of(target)?, &draft, &path)?;
+        empty(&draft).map(|()| path)
     }
 
     /// Adds the licences, and the files that Debian's policy asks for.
@@ -238,6 +259,13 @@ impl Package {
         }
         Ok(())
     }
+}
+
+fn empty(directory: &Path) -> Result<()> {
+    if directory.exists() {
+        fs::remove_dir_all(directory).with_context(|| format!("emptying {}", directory.display()))?;
+    }
+    Ok(())
 }
 
 /// Writes a file of the package.

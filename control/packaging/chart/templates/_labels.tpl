@@ -1,0 +1,3 @@
+{{- define "callboard.labels" -}}
+{"app.kubernetes.io/name": "callboard", "app.kubernetes.io/instance": {{ quote .Release.Name }}}
+{{- end }}

@@ -1,0 +1,108 @@
+//! Builds an image from its build directory without a container engine: an OCI archive, which `docker load` reads too.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::{Context as _, Result, bail};
+use serde_json::{Value, json};
+
+use crate::{VERSION, output, write};
+
+/// Equal files give an equal archive.
+fn tar(owner: &str, archive: &Path, directory: &Path) -> Command {
+    let mut command = Command::new("tar");
+    command.args([
+        "--sort=name",
+        "--mtime=@0",
+        "--numeric-owner",
+        "--mode=u=rwX,go=rX",
+        "--owner",
+        owner,
+        "--group",
+        owner,
+    ]);
+    command.arg("--file").arg(archive).arg("--directory").arg(directory);
+    command
+}
+
+/// Carries out the container file in `context`. Writes the layer, and returns the settings of the image.
+fn interpret(context: &Path, root: &Path, layer: &Path) -> Result<Value> {
+    let mut config = json!({});
+    let mut owned = Vec::new();
+    for line in fs::read_to_string(context.join("Containerfile"))?.lines() {
+        let (instruction, rest) = line.split_once(' ').unwrap_or_default();
+        let words: Vec<&str> = rest.split(' ').collect();
+        let port = |port: &&str| if port.contains('/') { (*port).to_owned() } else { format!("{port}/tcp") };
+        match (instruction, &words[..]) {
+            // OCI images have no health check.
+            ("#" | "HEALTHCHECK", _) | ("FROM", ["scratch"]) => {}
+            ("COPY", [flags @ .., from, to]) => {
+                let to = format!(".{to}");
+                fs::create_dir_all(root.join(&to).parent().unwrap_or(root))?;
+                output(Command::new("cp").arg("-rT").arg(context.join(from)).arg(root.join(&to)))?;
+                owned.extend(
+                    flags.first().and_then(|flag| flag.rsplit_once(':')).map(|(_, owner)| (owner.to_owned(), to)),
+                );
+            }
+            ("USER", _) => config["User"] = rest.into(),
+            ("VOLUME", _) => config["Volumes"][rest] = json!({}),
+            ("EXPOSE", _) => config["ExposedPorts"] = words.iter().map(|word| (port(word), json!({}))).collect(),
+            ("ENTRYPOINT", _) => config["Entrypoint"] = serde_json::from_str(rest)?,
+            ("CMD", _) => config["Cmd"] = serde_json::from_str(rest)?,
+            _ => bail!("unknown instruction in the container file: {line}"),
+        }
+    }
+    let excluded = owned.iter().map(|(_, path)| format!("--exclude={path}"));
+    output(tar("0", layer, root).args(excluded).args(["--create", "."]))?;
+    for (owner, path) in &owned {
+        output(tar(owner, layer, root).args(["--append", path]))?;
+    }
+    Ok(config)
+}
+
+/// Moves a file among the blobs. Returns its descriptor and its new path.
+fn blob(layout: &Path, file: &Path, kind: &str) -> Result<(Value, String)> {
+    let listed = output(Command::new("sha256sum").arg(file))?;
+    let digest = listed.trim_start_matches('\\').get(..64).context("sha256sum printed no digest")?;
+    let size = file.metadata()?.len();
+    let path = format!("blobs/sha256/{digest}");
+    fs::rename(file, layout.join(&path))?;
+    let kind = format!("application/vnd.oci.image.{kind}");
+    Ok((json!({"mediaType": kind, "digest": format!("sha256:{digest}"), "size": size}), path))
+}
+
+/// `architecture` is Debian's name, and `draft` a directory for intermediate files.
+pub(crate) fn build(context: &Path, name: &str, architecture: &str, draft: &Path, archive: &Path) -> Result<()> {
+    let layout = draft.join("layout");
+    let file = draft.join("blob");
+    fs::create_dir_all(layout.join("blobs/sha256"))?;
+    let config = interpret(context, &draft.join("root"), &file)?;
+    let (layer, layer_path) = blob(&layout, &file, "layer.v1.tar")?;
+    let architecture = match architecture {
+        "armhf" => "arm",
+        "i386" => "386",
+        "ppc64el" => "ppc64le",
+        same => same,
+    };
+    let layers = json!({"type": "layers", "diff_ids": [layer["digest"]]});
+    fs::write(
+        &file,
+        json!({"architecture": architecture, "os": "linux", "config": config, "rootfs": layers}).to_string(),
+    )?;
+    let (config, config_path) = blob(&layout, &file, "config.v1+json")?;
+    let kind = "application/vnd.oci.image.manifest.v1+json";
+    fs::write(&file, json!({"schemaVersion": 2, "mediaType": kind, "config": config, "layers": [layer]}).to_string())?;
+    let (mut manifest, _) = blob(&layout, &file, "manifest.v1+json")?;
+    let tag = format!("localhost/{name}:{VERSION}");
+    manifest["annotations"] = json!({"io.containerd.image.name": tag, "org.opencontainers.image.ref.name": tag});
+    for (name, contents) in [
+        ("oci-layout", json!({"imageLayoutVersion": "1.0.0"})),
+        ("index.json", json!({"schemaVersion": 2, "manifests": [manifest]})),
+        ("manifest.json", json!([{"Config": config_path, "RepoTags": [tag], "Layers": [layer_path]}])),
+    ] {
+        write(&layout, name, contents.to_string().as_bytes(), 0o644)?;
+    }
+    output(tar("0", archive, &layout).args(["--create", "oci-layout", "index.json", "manifest.json", "blobs"]))
+        .map(drop)
+}
