@@ -9,6 +9,7 @@
 //! | `callboard-api` ([`http`]) | Consul's HTTP API, change streams, the console | node |
 //! | `callboard-xds` ([`xds`]) | the xDS server | node |
 //! | `callboard-node` | health checks, local state, sessions, the CA, DNS, events, telemetry | cluster |
+//! | `callboard-migrate` | import, export and the bridge to Consul | node |
 //! | `callboard-release` | guarded releases of services | node |
 //! | `callboard-cluster` ([`cluster`]) | membership, RPC, access control, TLS, waiting for changes | registry, consensus |
 //! | `callboard-registry` ([`registry`]) | the deterministic state machine, snapshots, prepared queries | |

@@ -21,6 +21,8 @@
 #[cfg(feature = "server")]
 pub mod acl;
 pub mod api;
+#[cfg(feature = "server")]
+pub mod bridge;
 pub mod check;
 pub mod config_entry;
 pub mod coordinate;

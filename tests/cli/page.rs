@@ -151,6 +151,8 @@ const LINES: &[(&str, &str)] = &[
     ("", "bridge overwrite -http-addr=127.0.0.1:1"),
     ("", "bridge cutover -http-addr=127.0.0.1:1"),
     ("", "bridge finish -http-addr=127.0.0.1:1"),
+    ("", "bridge abort -http-addr=127.0.0.1:1"),
+    ("", "bridge reset -http-addr=127.0.0.1:1"),
     ("", "tls ca create"),
     ("", "tls ca create"),
     ("", "tls cert create -server"),

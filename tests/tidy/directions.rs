@@ -13,7 +13,7 @@ const LAYERS: [&[&str]; 7] = [
     &["callboard", "callboard-consensus", "callboard-registry"],
     &["callboard-cluster"],
     &["callboard-node"],
-    &["callboard-release"],
+    &["callboard-migrate", "callboard-release"],
     &["callboard-api", "callboard-cli", "callboard-xds"],
     &["callboard-control"],
 ];

@@ -3,7 +3,7 @@
 use callboard_tests::sources::{files, sources};
 
 /// The directories of the packages that make up the product.
-pub(crate) const PACKAGES: [&str; 12] = [
+pub(crate) const PACKAGES: [&str; 13] = [
     "proto",
     "sdk",
     "sidecar",
@@ -14,6 +14,7 @@ pub(crate) const PACKAGES: [&str; 12] = [
     "control/consensus",
     "control/node",
     "control/registry",
+    "control/migrate",
     "control/release",
     "control/xds",
 ];

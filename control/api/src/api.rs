@@ -26,6 +26,7 @@ use callboard_node::scheduled_snapshots::ScheduledSnapshots;
 use callboard_node::session::Sessions;
 use callboard_node::telemetry::Telemetry;
 use callboard_node::traffic::{Timelines, TrafficTable};
+use callboard_proto::bridge::BRIDGE;
 use callboard_proto::text::Text;
 use callboard_registry::Registry;
 use callboard_release::Releases;
@@ -34,6 +35,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::audit_log::AuditLog;
 use crate::guard::limits::HttpLimits;
+use crate::placement::consul_link::ConsulLinks;
 use crate::query::feed::ChangeFeeds;
 use crate::response::cache::ResponseCache;
 use crate::response::gzip::GzipCache;
@@ -108,6 +110,7 @@ pub struct Api {
     me: Weak<Api>,
     parts: Parts,
     pub(crate) problems: ProblemCache,
+    pub(crate) consul: ConsulLinks,
     /// Gives other hashes after a restart, and at other nodes.
     pub(crate) lineage: RandomState,
     /// Held while a sidecar port is chosen.
@@ -139,6 +142,7 @@ impl Api {
             releases: Releases::new(parts.cluster.clone()),
             parts,
             problems: ProblemCache::default(),
+            consul: ConsulLinks::default(),
             lineage: RandomState::new(),
             sidecar_turn: tokio::sync::Mutex::default(),
             heavy_turn: tokio::sync::Mutex::default(),
@@ -171,6 +175,13 @@ impl Api {
         let access = self.acl.access(registry, token);
         self.telemetry.record_token_resolution(begun);
         access
+    }
+
+    /// Whether a node belongs to Consul, during a move from there.
+    pub(crate) fn is_mirror(&self, node: &callboard_proto::NodeName) -> bool {
+        let registry = self.cluster.registry();
+        self.consul.current(&registry).is_some()
+            && registry.node(node).is_some_and(|node| node.id.is_empty() && node.meta.get(BRIDGE).is_some())
     }
 
     pub(crate) fn datacenter(&self) -> &Text {

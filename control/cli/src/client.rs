@@ -5,7 +5,6 @@
 
 use std::fmt;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -14,6 +13,7 @@ use callboard::Client;
 use callboard::config::{ClientBuilder, token_from_env, variable_in_use};
 use callboard::http::{Address, ApiResponse as Answer, TlsOptions};
 use callboard_proto::api::meta::FILTERED_BY_ACLS;
+use callboard_proto::bridge::Connection;
 use clap::Args;
 use http::{Method, StatusCode};
 use serde::de::DeserializeOwned;
@@ -177,7 +177,7 @@ impl ClientFlags {
 /// The flags for the connection to another cluster. The environment does not apply to it.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct SourceFlags {
-    /// Agent to copy from: HOST:PORT, http://…, https://… or unix:///PATH
+    /// Agents to copy from, separated by commas: HOST:PORT, http://…, https://… or unix:///PATH
     #[arg(long, value_name = "ADDRESS")]
     pub(crate) from: Option<String>,
     /// ACL token for that agent
@@ -201,6 +201,18 @@ pub(crate) struct SourceFlags {
 }
 
 impl SourceFlags {
+    /// The TLS settings in a form that other hosts can use.
+    pub(crate) fn connection(&self) -> Result<Connection, Failure> {
+        let read = |path: &Option<PathBuf>| path.as_ref().map(|path| file_text(&path.to_string_lossy())).transpose();
+        let identity = read(&self.from_client_cert)?.zip(read(&self.from_client_key)?);
+        Ok(Connection {
+            ca: read(&self.from_ca_file)?,
+            identity: identity.map(|(certificate, key)| format!("{certificate}\n{key}")),
+            server_name: self.from_tls_server_name.clone(),
+            ..Connection::default()
+        })
+    }
+
     /// Creates the client for a command. It does not connect yet.
     pub(crate) fn api(self, command: &str) -> Result<Api, Failure> {
         let from = self.from.filter(|from| !from.is_empty());
@@ -236,20 +248,18 @@ fn at(addresses: &str, token: Option<Secret>) -> ClientBuilder {
 pub(crate) struct Api {
     /// The SDK client, for locks and sessions.
     pub(crate) client: Client,
-    settings: Arc<ClientBuilder>,
     datacenter: Option<String>,
     stale: bool,
 }
 
 impl Api {
     fn new(settings: ClientBuilder, flags: &ClientFlags) -> Result<Self, Failure> {
-        let client = settings.clone().build()?;
-        Ok(Self { client, settings: Arc::new(settings), datacenter: flags.datacenter.clone(), stale: flags.stale })
+        Ok(Self { client: settings.build()?, datacenter: flags.datacenter.clone(), stale: flags.stale })
     }
 
-    /// The same API with another token.
-    pub(crate) fn with_token(&self, secret: &str) -> Result<Self, Failure> {
-        Ok(Self { client: ClientBuilder::clone(&self.settings).token(secret).build()?, ..self.clone() })
+    /// The same cluster, for copying.
+    pub(crate) fn remote(&self) -> callboard_migrate::Remote {
+        callboard_migrate::Remote::new(self.client.clone(), self.datacenter.clone(), self.stale)
     }
 
     /// The same API, with reads that the leader answers.

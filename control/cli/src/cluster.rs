@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use callboard_node::kubernetes::Kubernetes;
 use clap::Args;
 use http::Method;
 
@@ -29,6 +30,9 @@ pub(crate) struct Join {
 /// Make an agent leave the cluster and stop
 #[derive(Debug, Args)]
 pub(crate) struct Leave {
+    /// In a pod: leave only if its StatefulSet was scaled down and goes on without it
+    #[arg(long)]
+    if_scaled_down: bool,
     #[command(flatten)]
     client: ClientFlags,
 }
@@ -81,6 +85,14 @@ pub(crate) async fn leave(leave: Leave) -> CommandResult {
     let target = Target::new("/v1/agent/leave");
     let api = leave.client.api()?;
     api.require_own_datacenter("leave").await?;
+    if leave.if_scaled_down {
+        let own: serde_json::Value = api.json("Error reading the node's name", Target::new("/v1/agent/self")).await?;
+        let pod = own["Config"]["NodeName"].as_str().unwrap_or_default();
+        let is_scaled_away = async { Kubernetes::own()?.is_scaled_away(pod).await }.await;
+        if !is_scaled_away.map_err(|error| Failure::caused_by(Kind::Failed, "Error leaving", &error))? {
+            return print_line(format!("{pod} will return, and stays a member")).map(|()| 0);
+        }
+    }
     let answer = api.ask(Method::PUT, target, Bytes::new(), LEAVE_PATIENCE).await?;
     success("Error leaving", answer)?;
     print_line("Graceful leave complete")?;

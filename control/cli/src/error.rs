@@ -167,6 +167,25 @@ impl From<callboard::Error> for Failure {
     }
 }
 
+impl From<callboard_migrate::Error> for Failure {
+    fn from(error: callboard_migrate::Error) -> Self {
+        use callboard_migrate::Error;
+        let text = error.to_string();
+        match error {
+            Error::Request(error) => error.into(),
+            Error::Settings(_) => Self::usage(text),
+            Error::Denied(_) => Self::new(Kind::Denied, text),
+            Error::Conflict(_) => Self::new(Kind::Conflict, text),
+            Error::NoBridge => {
+                Self::new(Kind::NotFound, text).hint("start `callboard bridge consul`, or read its output")
+            }
+            Error::Ended(_) => Self::new(Kind::NotFound, text),
+            Error::Silent => Self::new(Kind::TimedOut, text),
+            Error::Failed(_) => Self::new(Kind::Failed, text),
+        }
+    }
+}
+
 impl From<ProgramError> for Failure {
     fn from(error: ProgramError) -> Self {
         match &error {

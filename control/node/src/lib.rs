@@ -11,6 +11,7 @@
 //! - [`watch_handler`] runs a program or sends a request after a change, and [`log_stream`] serves the log.
 
 pub mod api_target;
+pub mod bridge;
 pub mod catalog;
 pub mod change_log;
 pub mod check;
@@ -24,6 +25,7 @@ pub mod event;
 pub mod exec;
 pub mod history;
 pub mod host;
+pub mod kubernetes;
 pub mod local_state;
 pub mod log_stream;
 mod presence;

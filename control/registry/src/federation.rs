@@ -63,7 +63,28 @@ impl Registry {
                 let row = ConfigRow::read(body.clone(), Index::ZERO, Index::ZERO);
                 row.map(|row| [stored(row.entry.name()), denials(&row)].concat()).unwrap_or_default()
             }
-            _ => Vec::new(),
+            Command::Register(_)
+            | Command::DeregisterNode { .. }
+            | Command::DeregisterInstance { .. }
+            | Command::DeregisterCheck { .. }
+            | Command::UpdateCheck { .. }
+            | Command::KvSet { .. }
+            | Command::KvDelete { .. }
+            | Command::KvDeletePrefix { .. }
+            | Command::ConfigDelete { .. }
+            | Command::Connect(_)
+            | Command::SessionCreate(_)
+            | Command::SessionDestroy { .. }
+            | Command::Txn(_)
+            | Command::Query(_)
+            | Command::Restore(_)
+            | Command::Autopilot(_)
+            | Command::SetCoordinates(_)
+            | Command::Decide(_)
+            | Command::KeepAddresses(_)
+            | Command::Replicate(_)
+            | Command::Federate(_)
+            | Command::Noted(..) => Vec::new(),
         };
         facts.into_iter().map(|fact| (fact.clone(), self.is_in_effect(&fact))).collect()
     }

@@ -86,6 +86,7 @@ pub(crate) fn shown(config: &Config) -> Value {
         "ConnectEnabled": config.connect.enabled, "DNSAltDomain": config.alt_domain, "DNSRecursors": recursors,
         "EnableRemoteScriptChecks": config.scripts, "EnableLocalScriptChecks": config.scripts_local,
         "DisableRemoteExec": !config.remote_exec,
+        "DefaultIntentionPolicy": config.connect.default_intention_policy.map_or("", |policy| policy.as_str()),
         "DataDir": config.data_dir, "PidFile": config.pid_file, "LeaveOnTerm": cluster.leave_on_terminate,
         "SkipLeaveOnInt": cluster.skip_leave_on_interrupt, "EncryptVerifyIncoming": cluster.encrypt_verify_incoming,
         "EncryptVerifyOutgoing": cluster.encrypt_verify_outgoing,

@@ -3,6 +3,7 @@
 mod stage;
 
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
 use std::time::Duration;
@@ -12,15 +13,19 @@ use callboard_tests::node::MANAGEMENT;
 use callboard_tests::wait;
 use serde_json::json;
 
+use crate::shell::Session;
 use stage::{Host, LIMIT, Stage};
 
 /// How long the other side may show a dead instance as passing.
 const LAG: Duration = Duration::from_secs(5);
 
-/// The ports of the passing instances, for the anonymous token.
-fn passing(side: Http, service: &str) -> BTreeSet<u64> {
+/// The sorted ports of the passing instances, for the anonymous token.
+fn passing(side: Http, service: &str) -> Vec<u64> {
     let rows = Http::new(side.address).get(&format!("/v1/health/service/{service}?passing")).ok().json();
-    rows.as_array().into_iter().flatten().filter_map(|row| row["Service"]["Port"].as_u64()).collect()
+    let mut ports =
+        Vec::from_iter(rows.as_array().into_iter().flatten().filter_map(|row| row["Service"]["Port"].as_u64()));
+    ports.sort_unstable();
+    ports
 }
 
 fn dies(own: Http, other: Http, service: &str, port: u64) {
@@ -81,14 +86,24 @@ fn constant_lookups(stage: &Stage, secret: String) -> impl FnOnce() + use<> {
     let sides = [&stage.consul, &stage.callboard].map(|side| (side.name.clone(), side.http, side.dns));
     let (stop, stopped) = mpsc::channel::<()>();
     let lookups = thread::spawn(move || {
+        let mut lookups = 0;
+        let mut doubled = 0;
         while stopped.recv_timeout(Duration::from_millis(50)) == Err(RecvTimeoutError::Timeout) {
             for (name, http, dns) in &sides {
-                assert_eq!(passing(*http, "web"), [1, 2, 3].into(), "HTTP at {name}");
+                let mut ports = passing(*http, "web");
+                lookups += 1;
+                if ports.len() > 3 && name.starts_with("consul") {
+                    doubled += 1;
+                    ports.dedup();
+                }
+                assert_eq!(ports, [1, 2, 3], "HTTP at {name}");
                 let ports: BTreeSet<u16> = dns.services("web.service.consul").iter().map(|(port, _)| *port).collect();
                 assert_eq!(ports, [1, 2, 3].into(), "DNS at {name}");
                 assert!(may_read(*http, &secret, "app") && !may_read(*http, &secret, "private"), "rights at {name}");
             }
         }
+        // The full sync of a Consul agent shows a hidden host for a moment.
+        assert!(doubled * 20 < lookups, "{doubled} of {lookups} lookups listed an instance twice");
     });
     move || {
         drop(stop);
@@ -153,9 +168,8 @@ fn three_hosts_move_and_one_moves_back_without_a_missed_lookup() {
     stage.bridge("finish");
     assert!(bridge.0.wait(LIMIT).success());
     assert_eq!((passing(callboard, "web"), passing(callboard, "db")), ([3].into(), [9].into()));
-    for path in ["/v1/internal/ui/nodes", "/v1/kv/?keys"] {
-        wait::until_true("the bridge's rows to go", LIMIT, || !callboard.get(path).text().contains("callboard-bridge"));
-    }
+    assert!(!callboard.get("/v1/internal/ui/nodes").text().contains("callboard-bridge"));
+    assert_eq!(callboard.get("/v1/kv/callboard-bridge/?keys").json(), json!(["callboard-bridge/state/move"]));
 }
 
 #[test]
@@ -166,7 +180,7 @@ fn the_mirrors_of_a_killed_bridge_become_critical_on_both_sides() {
     callboard.put_json("/v1/agent/service/register", &json!({"Name": "db", "Port": 8}));
     let mut bridge = stage.start(&stage.callboard, "callboard bridge consul", "");
     stage.bridge("status");
-    let seen = || stage.sides().map(|side| Vec::from_iter(passing(side, "db")));
+    let seen = || stage.sides().map(|side| passing(side, "db"));
     assert_eq!(seen(), [[8, 9], [8, 9]]);
     let address = bridge.0.stderr().split('/').nth(2).and_then(|text| text.parse().ok()).expect("an address");
     assert!(Http::new(address).get("/metrics").text().contains("callboard_bridge_hosts{side=\"consul\"} 2\n"));
@@ -222,4 +236,107 @@ fn readers_do_not_see_the_token_of_the_watchdog() {
             assert!(text.contains("callboard-bridge") && !text.contains(MANAGEMENT), "{path} at {}: {text}", side.name);
         }
     }
+}
+
+/// Runs `consul lock` again and again on a host. Each holder writes two lines into the file.
+fn contend(host: &Host, file: &Path) -> Session {
+    let work = format!("echo {0} >>{1}; sleep 0.3; echo {0} >>{1}", host.name, file.display());
+    host.shell(&format!("while :; do consul lock -monitor-retry 20 job '{work}' || :; sleep 0.5; done"))
+}
+
+/// Waits until each host has held the lock once more, and checks that no two have held it at once.
+fn until_held(file: &Path, hosts: &[&str]) {
+    let read = || std::fs::read_to_string(file).expect("the file exists");
+    let before = read().len();
+    wait::until_true("each contender to hold the lock", LIMIT, || {
+        hosts.iter().all(|host| read()[before..].contains(host))
+    });
+    let lines = read();
+    assert!(Vec::from_iter(lines.lines()).chunks(2).all(|pair| pair.first() == pair.last()), "{lines}");
+}
+
+#[test]
+#[ignore = "needs Consul: cargo verify"]
+fn a_move_outlasts_a_killed_server_and_a_restarted_bridge() {
+    let mut stage = stage();
+    stage.add_servers();
+    let [consul, callboard] = stage.sides();
+    let [mut first, mut second, third] = [1, 2, 3].map(|port| host(&stage, port));
+    let mut bridge = stage.start(&stage.callboard, "callboard bridge consul", "");
+    stage.bridge("status");
+    stage.replace(&mut first, Some("consul leave"), "callboard agent");
+    stage.replace(&mut second, None, "callboard agent");
+    let holders = tempfile::NamedTempFile::new().expect("a file can be made");
+    let _contenders = [&first, &third].map(|host| contend(host, holders.path()));
+    let tokens_change = |step: &str| {
+        for (at, (made, revoked)) in [(consul, callboard), (callboard, consul)].into_iter().enumerate() {
+            let (path, secret) = token(if step == "late" { callboard } else { made }, &format!("{step}{at}"), "");
+            let accepted = || {
+                [consul, callboard].map(|side| {
+                    side.request_as(Some(&secret), "GET", "/v1/acl/token/self", b"").expect("a reply").status
+                })
+            };
+            wait::until_true("the token", LIMIT, || accepted() == [200; 2]);
+            let _ = revoked.delete(&path).ok();
+            wait::until_true("the revocation", LIMIT, || accepted() == [403; 2]);
+        }
+    };
+    until_held(holders.path(), &["h1", "h3"]);
+    stage.until_moves_end();
+
+    stage.others[0].agent = None;
+    second.agent = None;
+    tokens_change("killed");
+    dies(callboard, consul, "web", 2);
+    bridge.0.terminate();
+    bridge.0.wait(LIMIT);
+    bridge = stage.start(&stage.callboard, "callboard bridge consul", "");
+    stage.bridge("status");
+    tokens_change("restarted");
+    until_held(holders.path(), &["h1", "h3"]);
+    stage.bridge("cutover");
+    tokens_change("late");
+    until_held(holders.path(), &["h1"]);
+    assert_eq!(stage.sides().map(|side| passing(side, "web")), [[1, 3]; 2]);
+    bridge.0.kill();
+    wait::until_true("the watchdogs of the other servers", LIMIT, || passing(consul, "web") == [3]);
+    until_held(holders.path(), &["h1"]);
+}
+
+/// Everything in Consul, without the indexes and outputs that a returning agent renews.
+fn contents(consul: Http) -> Vec<String> {
+    let paths =
+        "internal/ui/nodes kv/?recurse session/list acl/tokens acl/policies connect/intentions query agent/checks";
+    let texts = paths.split(' ').map(|path| format!("{:#}", consul.get(&format!("/v1/{path}")).ok().json()));
+    let is_lasting = |line: &&str| !line.contains("Index\":") && !line.contains("\"Output\":");
+    Vec::from_iter(texts).join("\n").lines().filter(is_lasting).map(str::to_owned).collect()
+}
+
+#[test]
+#[ignore = "needs Consul: cargo verify"]
+fn after_an_abort_consul_is_as_it_was_apart_from_the_writes_of_users() {
+    let stage = stage();
+    let [consul, callboard] = stage.sides();
+    let mut host = host(&stage, 1);
+    token(callboard, "own", "");
+    wait::until_true("the instance", LIMIT, || passing(consul, "web") == [1]);
+    let before = contents(consul);
+    let mut bridge = stage.start(&stage.callboard, "callboard bridge consul", "");
+    stage.bridge("status");
+    stage.replace(&mut host, Some("consul leave"), "callboard agent");
+    let _ = host.http.put("/v1/kv/users/early", "").ok();
+    stage.bridge("cutover");
+    let _ = host.http.put("/v1/kv/users/late", "").ok();
+    let mut back = host.shell("consul lock job true; callboard bridge cutover -to consul; ! callboard bridge abort");
+    assert!(back.0.wait(LIMIT).success() && back.0.stderr().contains("services still run with Callboard on h1"));
+    stage.until_moves_end();
+    stage.replace(&mut host, Some("callboard leave"), "consul agent");
+    stage.until_moves_end();
+    stage.bridge("abort");
+    assert!(bridge.0.wait(LIMIT).success());
+    assert_eq!(consul.get("/v1/kv/users/?keys").json(), json!(["users/early", "users/late"]));
+    let _ = consul.delete("/v1/kv/users/?recurse").ok();
+    let after = contents(consul);
+    let same = before.iter().zip(&after).take_while(|(before, after)| before == after).count();
+    assert_eq!(before[same..].join(""), after[same..].join(""));
 }

@@ -1,4 +1,4 @@
-//! A Consul server, a Callboard server, and hosts that run the commands of the page about migration.
+//! Consul servers, a Callboard server, and hosts that run the commands of the page about migration.
 
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -29,10 +29,15 @@ pub(super) struct Host {
 
 impl Host {
     pub(super) fn new(name: &str, tokens: &Value) -> Host {
+        Host::at(name, tokens, SocketAddr::from((Ipv4Addr::LOCALHOST, free_port())))
+    }
+
+    fn at(name: &str, tokens: &Value, http: SocketAddr) -> Host {
         let folder = tempfile::tempdir().expect("creating a temporary directory succeeds");
-        let [http, dns, gossip] = [(); 3].map(|()| SocketAddr::from((Ipv4Addr::LOCALHOST, free_port())));
+        let [dns, gossip] = [(); 2].map(|()| SocketAddr::new(http.ip(), free_port()));
         let config = json!({
-            "node_name": name, "data_dir": "data", "bind_addr": "127.0.0.1", "disable_update_check": true,
+            "node_name": name, "data_dir": "data", "bind_addr": http.ip(), "client_addr": http.ip(),
+            "disable_update_check": true,
             "ports": {"http": http.port(), "dns": dns.port(), "serf_lan": gossip.port(), "server": free_port(), "serf_wan": -1},
             "primary_datacenter": "dc1", "acl": {"enabled": true, "default_policy": "deny", "tokens": tokens},
             "dns_config": {"udp_answer_limit": 10}, "performance": {"raft_multiplier": 2},
@@ -45,7 +50,7 @@ impl Host {
         Host { name: name.to_owned(), http, dns: Dns::new(dns), gossip, agent: None, folder }
     }
 
-    fn shell(&self, script: &str) -> Session {
+    pub(super) fn shell(&self, script: &str) -> Session {
         let programs = [binaries::control(), tools::CONSUL.program()];
         let path = programs.map(|program| program.parent().expect("a directory").display().to_string()).join(":");
         let mut bash = Command::new(needs::program("bash"));
@@ -65,6 +70,8 @@ impl Host {
 pub(super) struct Stage {
     pub(super) consul: Host,
     pub(super) callboard: Host,
+    /// Further Consul servers. The bridge is given the address of the first.
+    pub(super) others: Vec<Host>,
     page: String,
 }
 
@@ -79,13 +86,36 @@ impl Stage {
         consul.until_registered();
         callboard.until_registered();
         let page = fs::read_to_string(binaries::workspace().join("control/docs/migrate.md")).expect("the page exists");
-        Stage { consul, callboard, page: page.replace(":9510", ":0") }
+        Stage { consul, callboard, others: Vec::new(), page: page.replace(":9510", ":0") }
+    }
+
+    /// Gives Consul two more servers, with the same HTTP port on other addresses.
+    pub(super) fn add_servers(&mut self) {
+        let first = self.consul.http;
+        first.put_json(
+            "/v1/operator/autopilot/configuration",
+            &json!({"ServerStabilizationTime": "1s", "LastContactThreshold": "5s", "MaxTrailingLogs": 250}),
+        );
+        for number in [2, 3] {
+            let address = SocketAddr::from(([127, 0, 0, number], first.address.port()));
+            let mut host = Host::at(&format!("consul-{number}"), &json!({"agent": MANAGEMENT}), address);
+            host.agent =
+                Some(host.shell(&format!(
+                    "exec consul agent -config-dir consul.d -server -retry-join {}",
+                    self.consul.gossip
+                )));
+            self.others.push(host);
+        }
+        wait::until_true("three voters", LIMIT, || {
+            first.get("/v1/operator/raft/configuration").text().matches(r#""Voter":true"#).count() == 3
+        });
     }
 
     /// Starts the command of the page that begins with these words.
     pub(super) fn start(&self, at: &Host, words: &str, node: &str) -> Session {
         let command = commands(&self.page).into_iter().find(|block| block.starts_with(words)).expect("the page has it");
-        let (consul, old, new) = (self.consul.http.address, self.consul.gossip, self.callboard.gossip);
+        let consul = self.others.first().unwrap_or(&self.consul).http.address;
+        let [old, new] = [self.consul.gossip, self.callboard.gossip];
         at.shell(&format!("CONSUL={consul} CONSUL_SERVER={old} CALLBOARD_SERVER={new} NODE={node}\nexec {command}"))
     }
 

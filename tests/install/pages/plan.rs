@@ -9,6 +9,7 @@ use super::page::{Block, Page, read};
 
 /// Pages whose `sh` blocks need more than one development node, and the test that runs them.
 const TUTORIALS: &[(&str, &str)] = &[
+    ("control/docs/kubernetes.md", "tests/install/kubernetes/mod.rs"),
     ("control/docs/migrate.md", "tests/install/migration/stage.rs"),
     ("control/docs/secure-cluster.md", "tests/install/secure_cluster.rs"),
     ("control/docs/manage-datacenters.md", "tests/install/secure_cluster.rs"),

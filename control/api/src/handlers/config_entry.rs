@@ -19,14 +19,16 @@ use crate::guard::input::index;
 use crate::guard::pattern_budget;
 use crate::query::{Answer, Query};
 use crate::read::row_filter::filter;
+use crate::request::body::decoding;
 use crate::request::call::{BODY_MAX, Call};
 use crate::response::reply::{Failure, Response, encode, json};
 use crate::route;
 use crate::route::schema::*;
-use crate::route::{Mark, Right, Route, query};
+use crate::route::{Bridged, Mark, Right, Route, query};
 
 pub(crate) const ROUTES: &[Route] = &[
     route::put("/v1/config", "Create or update a config entry", |call| Box::pin(put(call)))
+        .bridged(Bridged::Copied)
         .at_primary()
         .with(&[CAS])
         .accepts(schema_of::<ConfigEntry>())
@@ -37,6 +39,7 @@ pub(crate) const ROUTES: &[Route] = &[
         .with(&[READ, FILTER])
         .returns(one_of::<Vec<ConfigShown>, ConfigShown>()),
     route::delete("/v1/config/{kind}", "Delete a config entry", |call| Box::pin(delete(call)))
+        .bridged(Bridged::Copied)
         .at_primary()
         .with(&[CAS])
         .returns(one_of::<BTreeMap<String, bool>, bool>())
@@ -51,7 +54,7 @@ async fn put(call: &mut Call<'_>) -> Result<Response, Failure> {
 
 /// Checks and writes an entry. Returns whether the condition was met.
 pub(super) async fn write(call: &Call<'_>, body: &[u8], cas: Option<Index>) -> Result<bool, Failure> {
-    let entry = ConfigEntry::decode(body).map_err(|error| Failure::BadRequest(error.to_string()))?;
+    let entry = decoding(body, ConfigEntry::decode).map_err(|error| Failure::BadRequest(error.to_string()))?;
     let (resource, guard) = guard(entry.kind(), entry.name());
     let access = call.access()?;
     access.permit(resource, guard, Level::Write)?;

@@ -21,7 +21,7 @@ use crate::read::headers::stamp;
 use crate::request::call::Call;
 use crate::response::reply::{self, Failure, Response, json};
 use crate::route::schema::{CAS, MODES, Parameter, Value, one_of, parameter, schema_of};
-use crate::route::{Mark, Route, delete, get, put};
+use crate::route::{Bridged, Mark, Route, delete, get, put};
 
 const OF_KEYS: &str = "/v1/history/kv/";
 const VERSION: &[Parameter] = &[parameter("version", "The version; for a tree, that of its deletion", Value::Number)];
@@ -37,6 +37,7 @@ pub(crate) const ROUTES: &[Route] = &[
         .with(&[MODES, VERSION, DELETED, PURGES])
         .returns(one_of::<Vec<VersionShown>, VersionShown>()),
     put("/v1/history/kv/{key}", "Roll a key back, or restore a deleted tree", |call| Box::pin(roll_back(call)))
+        .bridged(Bridged::Refused)
         .marked(Mark::Extension)
         .with(&[VERSION, CAS, TREE])
         .returns(schema_of::<RolledBack>()),
@@ -50,6 +51,7 @@ pub(crate) const ROUTES: &[Route] = &[
         .with(&[MODES, VERSION, DELETED, PURGES])
         .returns(one_of::<Vec<VersionShown>, VersionShown>()),
     put("/v1/history/config/{entry}", "Roll a config entry back", |call| Box::pin(roll_back(call)))
+        .bridged(Bridged::Refused)
         .marked(Mark::Extension)
         .at_primary()
         .with(&[VERSION, CAS])

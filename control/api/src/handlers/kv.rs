@@ -19,17 +19,20 @@ use crate::request::call::Call;
 use crate::response::body::ResponseBody;
 use crate::response::reply::{Failure, Response, encode, json};
 use crate::route::schema::*;
-use crate::route::{self, Route, query};
+use crate::route::{self, Bridged, Route, query};
 
 pub(crate) const ROUTES: &[Route] = &[
     query("/v1/kv/{key}", "Read a key, or all keys with a prefix", get)
+        .bridged(Bridged::Forwarded)
         .with(&[READ, KEYS])
         .returns(one_of::<Vec<KvShown>, Vec<Text>>()),
     route::put("/v1/kv/{key}", "Write a key, optionally with a condition or a lock", |call| Box::pin(put(call)))
+        .bridged(Bridged::Forwarded)
         .with(&[CAS, LOCK])
         .accepts(Body::Bytes)
         .returns(schema_of::<bool>()),
     route::delete("/v1/kv/{key}", "Delete a key, or all keys with a prefix", |call| Box::pin(delete(call)))
+        .bridged(Bridged::Forwarded)
         .with(&[CAS, RECURSE])
         .returns(schema_of::<bool>()),
 ];
@@ -47,6 +50,9 @@ pub(super) fn bounded(call: &Call<'_>) -> Result<(), Failure> {
 fn get(call: &Call<'_>, _: ReadOptions) -> Result<Query, Failure> {
     bounded(call)?;
     if call.params.has("keys") {
+        if let Some(since) = call.params.filled("since") {
+            return Ok(changed_keys(call.rest, index("since", since)?));
+        }
         let separator = call.params.filled("separator").or_else(|| call.params.filled("seperator")).unwrap_or("");
         return Ok(Tree { prefix: call.rest.into(), show: Show::Keys { separator: separator.into() } }.query());
     }
@@ -63,6 +69,18 @@ fn get(call: &Call<'_>, _: ReadOptions) -> Result<Query, Failure> {
     });
     let query = if is_raw { query.without_stream() } else { query.shared() };
     Ok(query.needs(Resource::Key, call.rest, Level::Read).absent_if(move |registry| registry.kv_get(&probed).is_none()))
+}
+
+fn changed_keys(prefix: &str, since: Index) -> Query {
+    let under = Text::from(prefix);
+    let query = Query::new(vec![Topic::KeyPrefix(under.clone())], move |registry, access, pretty| {
+        let Some(mut keys) = registry.kv_changed_since(&under, since) else {
+            return Answer::text(http::StatusCode::GONE, "too much has changed since that index; list all keys");
+        };
+        keys.retain(|key| access.allows(Resource::Key, key, Level::Read));
+        Answer::Json(encode(&keys, pretty))
+    });
+    query.without_stream().needs(Resource::Key, prefix, Level::List)
 }
 
 fn raw(value: &[u8]) -> Response {

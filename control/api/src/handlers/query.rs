@@ -19,13 +19,14 @@ use crate::read::headers::{stamp, stamp_cache};
 use crate::request::call::Call;
 use crate::response::reply::{self, Failure, Response, encode, json};
 use crate::route::schema::*;
-use crate::route::{Mark, Route, delete, get, post, put, query};
+use crate::route::{Bridged, Mark, Route, delete, get, post, put, query};
 
 pub(crate) const ROUTES: &[Route] = &[
     query("/v1/query", "List prepared queries", |_, _| Ok(Query::json(vec![Topic::Queries], list)))
         .with(&[READ])
         .returns(schema_of::<Vec<QueryShown>>()),
     post("/v1/query", "Create a prepared query", |call| Box::pin(create(call)))
+        .bridged(Bridged::Copied)
         .with(&[IMPORT])
         .accepts(schema_of::<QueryDefinition>())
         .returns(schema_of::<QueryCreated>())
@@ -46,9 +47,12 @@ pub(crate) const ROUTES: &[Route] = &[
     }))
     .marked(Mark::FailsOver),
     put("/v1/query/{query}", "Replace a prepared query", |call| Box::pin(update(call)))
+        .bridged(Bridged::Copied)
         .accepts(schema_of::<QueryDefinition>())
         .marked(Mark::Referring),
-    delete("/v1/query/{query}", "Delete a prepared query", |call| Box::pin(remove(call))).marked(Mark::Referring),
+    delete("/v1/query/{query}", "Delete a prepared query", |call| Box::pin(remove(call)))
+        .bridged(Bridged::Copied)
+        .marked(Mark::Referring),
 ];
 
 const NOT_FOUND: &str = "Query not found";

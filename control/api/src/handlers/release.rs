@@ -16,7 +16,7 @@ use crate::audit_log::{AuditLine, Verdict};
 use crate::request::call::{BODY_MAX, Call};
 use crate::response::reply::{Failure, Response, json};
 use crate::route::schema::*;
-use crate::route::{Host, Mark, Route, delete, get, put};
+use crate::route::{Bridged, Host, Mark, Route, delete, get, put};
 
 const PATH: &str = "/v1/release/";
 /// How often the leader looks at each release.
@@ -39,6 +39,7 @@ pub(crate) const ROUTES: &[Route] = &[
     .marked(Mark::Extension)
     .on(Host::Leader),
     put("/v1/release/{service}", "Start or change the release of a service", |call| Box::pin(write(call, Method::PUT)))
+        .bridged(Bridged::Refused)
         .at_primary()
         .with(&[ACTIONS])
         .accepts(maybe::<ReleasePlan>())
@@ -48,6 +49,7 @@ pub(crate) const ROUTES: &[Route] = &[
     delete("/v1/release/{service}", "Remove a release from the rules of a service", |call| {
         Box::pin(write(call, Method::DELETE))
     })
+    .bridged(Bridged::Refused)
     .at_primary()
     .returns(schema_of::<bool>())
     .marked(Mark::Extension)

@@ -20,30 +20,39 @@ use crate::read::row_filter::node_name;
 use crate::request::call::{BODY_MAX, Call};
 use crate::response::reply::{Failure, Response, json};
 use crate::route::schema::*;
-use crate::route::{Mark, Right, Route, put, query};
+use crate::route::{Bridged, Mark, Right, Route, put, query};
 
 pub(crate) const ROUTES: &[Route] = &[
     put("/v1/session/create", "Create a session", |call| Box::pin(create(call)))
+        .bridged(Bridged::NewSession)
+        .with(&[GIVEN_ID])
         .accepts(maybe::<SessionRequest>())
         .returns(schema_of::<SessionCreated>())
         .needs(Right::Writing(&[Resource::Session])),
     put("/v1/session/destroy/{session}", "Delete a session", |call| Box::pin(destroy(call)))
+        .bridged(Bridged::Forwarded)
         .returns(schema_of::<bool>()),
     put("/v1/session/renew/{session}", "Renew a session", |call| Box::pin(renew(call)))
+        .bridged(Bridged::Forwarded)
         .with(&[HOLDER])
         .returns(schema_of::<Vec<Session>>())
         .marked(Mark::Routine),
     query("/v1/session/info/{session}", "Read a session", info)
+        .bridged(Bridged::Forwarded)
         .with(&[READ, LOCKS])
         .returns(schema_of::<Vec<SessionShown>>()),
     query("/v1/session/node/{node}", "List the sessions of a node", node)
+        .bridged(Bridged::Forwarded)
         .with(&[READ, LOCKS])
         .returns(schema_of::<Vec<SessionShown>>()),
     query("/v1/session/list", "List sessions", |call, _| Ok(sessions(call, Which::All)))
+        .bridged(Bridged::Forwarded)
         .with(&[READ, LOCKS])
         .returns(schema_of::<Vec<SessionShown>>()),
 ];
 
+const GIVEN_ID: &[Parameter] =
+    &[parameter("import", "Callboard: the id that the session has in another cluster; needs acl:write", Value::Text)];
 const HOLDER: &[Parameter] = &[
     parameter("presence", "Callboard: the ID from /v1/agent/presence; the session ends with that request", Value::Text),
     parameter("address", "Callboard: the IP address of the process with that presence", Value::Text),
@@ -68,8 +77,12 @@ async fn create(call: &mut Call<'_>) -> Result<Response, Failure> {
         false => call.decode(&body)?,
     };
     call.stay_in(&request.datacenter)?;
-    let id = uuid::Uuid::new_v4().to_string();
-    let session = request.validate(&id, call.asked_node(), call.api.sessions.ttl_min());
+    let id = call.new_id(call.params.get("import").unwrap_or_default(), "")?;
+    if call.api.cluster.registry().session(&id).is_some() {
+        return Err(Failure::Conflict(format!("session {id} exists")));
+    }
+    let ttl_min = if call.imports() { std::time::Duration::ZERO } else { call.api.sessions.ttl_min() };
+    let session = request.validate(&id, call.asked_node(), ttl_min);
     let session = session.map_err(|error| Failure::Refused(error.0))?;
     call.permit(Resource::Session, session.node.as_str(), Level::Write)?;
     call.api.cluster.propose(Command::SessionCreate(Box::new(session))).await?;

@@ -26,10 +26,11 @@ use crate::request::authorize_write::write_instance;
 use crate::request::call::Call;
 use crate::response::reply::{self, Failure, Response};
 use crate::route::schema::{MODES, schema_of};
-use crate::route::{Mark, Route, put};
+use crate::route::{Bridged, Mark, Route, put};
 
 pub(crate) const ROUTES: &[Route] =
     &[put("/v1/txn", "Apply several operations atomically", |call| Box::pin(txn(call)))
+        .bridged(Bridged::Forwarded)
         .with(&[MODES])
         .accepts(schema_of::<Vec<TxnOpRequest>>())
         .returns(schema_of::<TxnShown>())

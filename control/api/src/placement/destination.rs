@@ -143,6 +143,17 @@ mod tests {
     }
 
     #[test]
+    fn no_write_of_shared_rows_stays_here_while_consul_leads() {
+        let shared =
+            ["kv/", "txn", "session/", "acl/", "config", "query", "connect/intentions", "catalog/", "release/"];
+        let is_shared = |route: &&Route| shared.iter().any(|path| route.template.starts_with(&format!("/v1/{path}")));
+        let writes = route_table::all().filter(|route| route.writes()).filter(is_shared);
+        let staying: Vec<_> =
+            writes.filter(|route| route.bridged == crate::route::Bridged::No).map(Route::path).collect();
+        assert_eq!(staying, ["/v1/acl/bootstrap", "/v1/acl/templated-policy/preview/"]);
+    }
+
+    #[test]
     fn an_agent_passes_on_what_it_does_not_know() {
         let route = |path| &route_table::find(path).unwrap().0.routes[0];
         assert_eq!(by_role(route("/v1/agent/members"), About::Wan, None), "HHLLS");

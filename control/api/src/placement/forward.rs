@@ -31,7 +31,7 @@ pub(crate) const GLOBAL_INDEX: &str = "x-callboard-global-index";
 /// The beginning of a target at the port between nodes.
 pub(crate) const BETWEEN_NODES: &str = "/internal/http";
 /// The largest forwarded body except an archive, in bytes: the largest accepted limit for a value.
-const BODY_MAX: usize = 2 * 1024 * 1024;
+pub(super) const BODY_MAX: usize = 2 * 1024 * 1024;
 /// How long the leader may take to respond from its memory; after that the next traffic summary is nearly due.
 const LEADER_WAIT: Duration = Duration::from_secs(4);
 /// How long a forwarded restore may take.
@@ -93,15 +93,15 @@ pub(crate) async fn to_primary(call: &mut Call<'_>, route: &Route, target: &str)
             }
         })?;
     }
-    let target = &match call.params.filled("cas").map(|text| index("cas", text)).transpose()? {
-        None | Some(Index::ZERO) => target.to_owned(),
-        Some(seen) => {
-            let others: Vec<&str> = call.query.split('&').filter(|pair| !pair.starts_with("cas=")).collect();
-            let path = target.split('?').next().unwrap_or_default();
-            format!("{path}?cas={}&{}", index_at_primary(call, route, &primary, seen).await?, others.join("&"))
-        }
+    let mut lookup = head(call, route, target)?;
+    let read = |path: String| async {
+        *lookup.method_mut() = Method::GET;
+        *lookup.uri_mut() = path.try_into().map_err(|_| Failure::BadRequest("the name is too long".to_owned()))?;
+        let response = api.links.fetch(&primary, lookup.map(|()| whole_body(""))).await;
+        Ok(response.map_err(|error| Failure::Refused(error.to_string()))?.into_body())
     };
-    let mut head = head(call, route, target)?;
+    let target = with_index_of_home(call, target, read).await?;
+    let mut head = head(call, route, &target)?;
     head.headers_mut().insert(FOR_PRIMARY, HeaderValue::from_static("1"));
     let mut response = send(call, route, Some(&primary), head).await?;
     let index = response.headers_mut().remove(GLOBAL_INDEX).and_then(|index| index.to_str().ok()?.parse().ok());
@@ -111,10 +111,26 @@ pub(crate) async fn to_primary(call: &mut Call<'_>, route: &Route, target: &str)
     Ok(response)
 }
 
-/// Each datacenter has its own indexes. Returns that of a config entry in the primary, if it is `seen` here and the
-/// entries are equal, and otherwise one that fails the condition.
-async fn index_at_primary(call: &mut Call<'_>, route: &Route, primary: &str, seen: Index) -> Result<Index, Failure> {
+/// A target without these parameters. It has a question mark, so that others can be appended with `&`.
+pub(super) fn without(target: &str, names: &[&str]) -> String {
+    let (path, query) = target.split_once('?').unwrap_or((target, ""));
+    let is_kept = |pair: &&str| !names.contains(&pair.split('=').next().unwrap_or_default());
+    format!("{path}?{}", query.split('&').filter(is_kept).collect::<Vec<_>>().join("&"))
+}
+
+/// Each cluster has its own indexes. Gives `?cas` the index of the config entry in the cluster that `read` asks, if the
+/// condition holds here and the entries are equal, and otherwise one that fails it.
+pub(super) async fn with_index_of_home<F: Future<Output = Result<bytes::Bytes, Failure>>>(
+    call: &mut Call<'_>,
+    target: &str,
+    read: impl FnOnce(String) -> F,
+) -> Result<String, Failure> {
     const NEVER: Index = Index(u64::MAX);
+    let seen = match call.params.filled("cas").map(|text| index("cas", text)).transpose()? {
+        None | Some(Index::ZERO) => return Ok(target.to_owned()),
+        Some(seen) => seen,
+    };
+    let with = |index: Index| format!("{}&cas={index}", without(target, &["cas"]));
     let named = match call.rest.split_once('/') {
         Some((kind, name)) => kind.parse().ok().map(|kind| (kind, name.to_owned())),
         None => {
@@ -122,13 +138,10 @@ async fn index_at_primary(call: &mut Call<'_>, route: &Route, primary: &str, see
         }
     };
     let own = named.and_then(|(kind, name)| call.api.cluster.registry().config(kind, &name).cloned());
-    let Some(own) = own.filter(|own| own.modified == seen) else { return Ok(NEVER) };
-    let mut read = head(call, route, &format!("/v1/config/{}/{}", own.entry.kind(), escape(own.entry.name())))?;
-    *read.method_mut() = Method::GET;
-    let response = call.api.links.fetch(primary, read.map(|()| whole_body(""))).await;
-    let response = response.map_err(|error| Failure::Refused(error.to_string()))?;
-    let theirs = serde_json::from_slice::<ConfigShown>(response.body()).ok();
-    Ok(theirs.filter(|theirs| theirs.entry == *own.entry).map_or(NEVER, |theirs| theirs.modify_index))
+    let Some(own) = own.filter(|own| own.modified == seen) else { return Ok(with(NEVER)) };
+    let body = read(format!("/v1/config/{}/{}", own.entry.kind(), escape(own.entry.name()))).await?;
+    let theirs = serde_json::from_slice::<ConfigShown>(&body).ok();
+    Ok(with(theirs.filter(|theirs| theirs.entry == *own.entry).map_or(NEVER, |theirs| theirs.modify_index)))
 }
 
 /// Sends a request once: over the link to a datacenter, or else to the leader.

@@ -1,8 +1,11 @@
 //! Chooses the node that responds to a request, and passes the request on.
 
 pub(crate) mod catch_up;
+pub(crate) mod consul;
+pub(crate) mod consul_link;
 pub(crate) mod copy_read;
 pub(crate) mod destination;
 pub(crate) mod forward;
+pub(crate) mod moving;
 pub(crate) mod server_read;
 pub(crate) mod translate;

@@ -144,11 +144,7 @@ pub(crate) fn age_max(call: &Call<'_>, options: &ReadOptions) -> Result<Option<D
 
 /// The target of a blocked read whose server failed, with the rest of its wait.
 fn with_wait(target: &str, left: Duration) -> String {
-    let (path, query) = target.split_once('?').unwrap_or((target, ""));
-    let others = query.split('&').filter(|pair| !pair.is_empty() && !pair.starts_with("wait="));
-    let wait = format!("wait={}", utf8_percent_encode(&format!("{}ms", left.as_millis().max(1)), ENCODED));
-    let parameters: Vec<&str> = others.chain([wait.as_str()]).collect();
-    format!("{path}?{}", parameters.join("&"))
+    format!("{}&wait={}ms", forward::without(target, &["wait"]), left.as_millis().max(1))
 }
 
 fn response(answer: LastAnswer) -> Response {

@@ -257,6 +257,10 @@ impl<'a> Call<'a> {
         if owner != Owner::Agent
             && let Command::Register(registration) = &mut command
         {
+            if owner == Owner::Elsewhere && self.api.is_mirror(&registration.node.name) {
+                let node = &registration.node.name;
+                return Err(Failure::Refused(format!("node {node} has not moved from Consul yet; register there")));
+            }
             registration.set_of_application();
         }
         let registration = match (owner, &command) {

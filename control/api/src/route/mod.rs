@@ -70,6 +70,23 @@ pub(crate) enum Host {
     Leader,
 }
 
+/// What becomes of a request during a move from Consul, while Consul leads.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Bridged {
+    /// Callboard responds.
+    No,
+    /// Consul responds.
+    Forwarded,
+    /// Consul creates the session, on the mirror of the caller's node.
+    NewSession,
+    /// Consul makes the write, and the response waits until the bridge has copied it.
+    Copied,
+    /// Consul makes the write if the node in the body is one of its own, whichever side leads.
+    ByNode,
+    /// Consul has no such write.
+    Refused,
+}
+
 /// A property that few routes have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Mark {
@@ -120,6 +137,7 @@ pub(crate) struct Route {
     pub(crate) right: Right,
     pub(crate) place: Place,
     pub(crate) host: Host,
+    pub(crate) bridged: Bridged,
     /// The response while the leader cannot be reached.
     pub(crate) fallback: Option<fn(&Call<'_>) -> Response>,
     marks: u16,
@@ -139,6 +157,7 @@ impl Route {
             right: Right::OnObjects,
             place: Place::Named,
             host: Host::Reader,
+            bridged: Bridged::No,
             fallback: None,
             marks: 0,
         }
@@ -194,6 +213,10 @@ impl Route {
         Route { host, ..self }
     }
 
+    pub(crate) const fn bridged(self, bridged: Bridged) -> Route {
+        Route { bridged, ..self }
+    }
+
     pub(crate) const fn or_else(self, fallback: fn(&Call<'_>) -> Response) -> Route {
         Route { fallback: Some(fallback), ..self }
     }
@@ -218,7 +241,10 @@ impl Route {
 
     /// Marks a write of tokens, policies and the like.
     pub(crate) const fn manages_access(self) -> Route {
-        self.marked(Mark::AccessControl).marked(Mark::Referring).needs(Right::Global(Resource::Acl, Level::Write))
+        self.marked(Mark::AccessControl)
+            .marked(Mark::Referring)
+            .needs(Right::Global(Resource::Acl, Level::Write))
+            .bridged(Bridged::Copied)
     }
 }
 

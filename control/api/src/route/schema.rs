@@ -235,6 +235,11 @@ pub(crate) const NAMED: &[Parameter] = &[parameter("name", "Return only events w
 pub(crate) const KEYS: &[Parameter] = &[
     parameter("recurse", "Include all keys with this prefix", Value::Flag),
     parameter("keys", "Return only key names", Value::Flag),
+    parameter(
+        "since",
+        "Callboard: with keys, only those written or deleted after this index; 410 if unknown",
+        Value::Number,
+    ),
     parameter("separator", "Truncate key names after the first separator behind the prefix", Value::Text),
     parameter("raw", "Return only the value, as bytes", Value::Flag),
 ];

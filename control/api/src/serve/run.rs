@@ -8,11 +8,11 @@ use crate::placement::catch_up::catch_up;
 use crate::placement::copy_read;
 use crate::placement::destination::{About, Destination, Standing, destination};
 use crate::placement::forward::{to_datacenter, to_leader, to_primary};
-use crate::placement::server_read;
+use crate::placement::{moving, server_read};
 use crate::read::blocking::{prepare, read};
 use crate::request::call::Call;
 use crate::response::reply::{Failure, Response};
-use crate::route::{Handler, Host, Mark, Place, Right, Route};
+use crate::route::{Bridged, Handler, Host, Mark, Place, ResponseFuture, Right, Route};
 
 /// The largest body, in bytes, that is decoded for a caller who may write nothing of its kind. The refusal of such a
 /// body can name the object.
@@ -34,7 +34,7 @@ pub(crate) async fn run(
         // Boxed, because the state of the largest branch is copied for every request.
         match destination(route, node, about, call.link) {
             // The body, or the object that it changes, can show that the request belongs elsewhere.
-            Destination::Here => match here(call, of_path, route).await {
+            Destination::Here => match at_home(call, of_path, route, target).await {
                 Err(Failure::NotPrimary) => about = About::Global,
                 Err(Failure::Elsewhere(named)) => {
                     about = About::OtherDatacenter;
@@ -70,6 +70,32 @@ fn refusal(about: About) -> Failure {
     }
 }
 
+fn is_bridged(call: &Call<'_>, route: &Route) -> bool {
+    route.bridged != Bridged::No && call.api.consul.current(&call.api.cluster.registry()).is_some()
+}
+
+/// Runs a route here, unless a move from Consul gives its data another home.
+async fn at_home(call: &mut Call<'_>, of_path: &[Route], route: &Route, target: &str) -> Result<Response, Failure> {
+    let api = call.api;
+    while is_bridged(call, route)
+        && let Some(link) = Box::pin(moving::settled(call, route)).await?
+    {
+        let response: ResponseFuture<'_> = Box::pin(async {
+            match moving::intercept(call, route, target, &link).await? {
+                Some(response) => Ok(response),
+                None => here(call, of_path, route).await,
+            }
+        });
+        // A read that waits begins again at the new home.
+        tokio::select! {
+            biased;
+            () = Box::pin(moving::changed(api, &link)), if !route.writes() => {}
+            response = response => return response,
+        }
+    }
+    here(call, of_path, route).await
+}
+
 async fn here(call: &mut Call<'_>, of_path: &[Route], route: &Route) -> Result<Response, Failure> {
     let doubt = catch_up(call, route).await?;
     let mut response = match respond(call, of_path, route).await {
@@ -91,9 +117,13 @@ async fn respond(call: &mut Call<'_>, of_path: &[Route], route: &Route) -> Resul
     match route.handler {
         Handler::Run(run) => run(call).await,
         Handler::Query(build) => {
-            let options = call.read_options()?;
+            let mut options = call.read_options()?;
             let mut query = prepare(call, &options, |options| build(call, options)).await?;
             query.has_stream &= route.streams();
+            // An index that this cluster has not reached is one of Consul's.
+            options
+                .index
+                .take_if(|seen| is_bridged(call, route) && *seen > query.index(&call.api.cluster.registry()).on_wire());
             Box::pin(read(call, &options, query)).await
         }
     }

@@ -14,6 +14,7 @@ use serde_json::Value;
 use tracing::warn;
 
 use crate::guard::input::clip;
+use crate::request::body::decoding;
 use crate::request::call::{BODY_MAX, Call};
 use crate::response::reply::{Failure, Response};
 use crate::route::Route;
@@ -25,7 +26,8 @@ const NAMES_MAX: usize = 8;
 /// The characters of a name that are escaped, besides those outside ASCII.
 const ESCAPED: &AsciiSet = &CONTROLS.add(b' ').add(b'%').add(b',');
 /// Parameters that clients add to any request, besides those of reads.
-const GENERAL: [&str; 5] = ["datacenter", "ns", "partition", "relay-factor", "token"];
+const GENERAL: [&str; 6] =
+    [callboard_proto::bridge::PARAMETER, "datacenter", "ns", "partition", "relay-factor", "token"];
 
 /// The mistakes that were logged recently, by route. A client repeats its mistake with every request.
 static LOGGED: LazyLock<Cache<(&str, String), ()>> = LazyLock::new(|| Cache::new(256));
@@ -33,7 +35,7 @@ static LOGGED: LazyLock<Cache<(&str, String), ()>> = LazyLock::new(|| Cache::new
 impl Call<'_> {
     /// Decodes a body, and notes its unknown fields.
     pub(crate) fn decode<T: DeserializeOwned>(&mut self, body: &[u8]) -> Result<T, DecodeError> {
-        let (decoded, unknown) = decode::with_unknown_fields(decode::parse(body)?)?;
+        let (decoded, unknown) = decoding(body, |body| decode::with_unknown_fields(decode::parse(body)?))?;
         self.unknown.extend(unknown);
         Ok(decoded)
     }
@@ -54,7 +56,7 @@ impl Call<'_> {
         self.unknown.extend(self.params.names().filter(|name| !is_known(name)).map(|name| format!("?{}", clip(name))));
         if matches!(route.body, Body::Empty)
             && self.body.as_ref().is_some_and(|body| !body.is_longer_than(BODY_MAX as u64))
-            && let Ok(Value::Object(fields)) = decode::parse(&self.body(BODY_MAX).await?)
+            && let Ok(Value::Object(fields)) = decoding(&self.body(BODY_MAX).await?, decode::parse)
         {
             self.unknown.extend(fields.keys().map(|name| clip(name)));
         }

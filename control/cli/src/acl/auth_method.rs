@@ -37,7 +37,7 @@ struct MethodWrite {
     /// Name of the auth method
     #[arg(long)]
     name: String,
-    /// Type of the auth method, for example jwt
+    /// Type of the auth method, for example jwt or kubernetes
     #[arg(long = "type", value_name = "TYPE")]
     kind: Option<String>,
     /// Name shown to users
@@ -55,6 +55,15 @@ struct MethodWrite {
     /// Settings as JSON; `-` reads standard input, `@FILE` a file
     #[arg(long, value_name = "JSON")]
     config: Option<String>,
+    /// Address of the Kubernetes API server [default: that of the servers' own pods]
+    #[arg(long, value_name = "URL")]
+    kubernetes_host: Option<String>,
+    /// Its CA certificate, PEM; `@FILE` reads a file
+    #[arg(long, value_name = "PEM")]
+    kubernetes_ca_cert: Option<String>,
+    /// Token with which the servers ask it; `@FILE` reads a file
+    #[arg(long, value_name = "JWT")]
+    kubernetes_service_account_jwt: Option<String>,
     #[command(flatten)]
     shape: ShapeFlag,
     #[command(flatten)]
@@ -207,6 +216,16 @@ fn write_method(flags: &MethodWrite, body: &mut Value) -> Result<(), Failure> {
     );
     if let Some(word) = &flags.config {
         body["Config"] = parse_json("-config is not JSON", &argument_text(word)?)?;
+    }
+    for (field, word) in [
+        ("Host", &flags.kubernetes_host),
+        ("CACert", &flags.kubernetes_ca_cert),
+        ("ServiceAccountJWT", &flags.kubernetes_service_account_jwt),
+    ] {
+        // The server refuses settings that are not an object.
+        if let Some(word) = word.as_ref().filter(|_| body["Config"].is_object() || body["Config"].is_null()) {
+            body["Config"][field] = argument_text(word)?.into();
+        }
     }
     Ok(())
 }

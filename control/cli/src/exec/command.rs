@@ -97,6 +97,9 @@ pub(crate) async fn run(exec: Exec) -> CommandResult {
     let (wait, replication) = (time("-wait", &exec.wait)?, time("-wait-repl", &exec.wait_repl)?);
     let api = exec.client.api()?;
     api.require_own_datacenter("exec").await?;
+    if api.remote().forwards_to_consul().await? {
+        return Err(Failure::new(Kind::Conflict, "exec does not work during a move from Consul, until the cutover"));
+    }
     let (mut terminate, mut interrupt) = (listen(SignalKind::terminate())?, listen(SignalKind::interrupt())?);
     let settings = SessionSettings {
         name: "Remote Exec".to_owned(),

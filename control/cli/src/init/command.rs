@@ -7,7 +7,7 @@ use clap::{ArgGroup, Args};
 use super::directory::{self, Directory, LINK_PORT, MANAGEMENT_TOKEN, Node};
 use super::files::Cluster;
 use super::host::{Host, Service};
-use super::{prometheus, renewal};
+use super::{kubernetes, prometheus, renewal};
 use crate::error::{CommandResult, Failure};
 use crate::output::{cells, print_line, table};
 
@@ -31,6 +31,9 @@ pub(crate) struct Init {
     /// Add the datacenter to an existing one: the directory that init created for the primary
     #[arg(long, value_name = "DIR")]
     primary: Option<PathBuf>,
+    /// Write a Secret for the Helm chart, in place of a directory for each server
+    #[arg(long, conflicts_with_all = ["server", "primary", "addition"])]
+    kubernetes: bool,
     /// Add a host with a client agent to the running cluster: its name and IP address
     #[arg(long, value_name = "NAME=ADDRESS", value_parser = node)]
     client: Vec<Node>,
@@ -83,7 +86,8 @@ fn service(text: &str) -> Result<Service, String> {
 
 /// Runs `init`.
 pub(crate) async fn run(init: Init) -> CommandResult {
-    let Init { server, datacenter, primary, client, service, upstream, prometheus, renew, days, folder } = init;
+    let Init { server, datacenter, primary, kubernetes, client, service, upstream, prometheus, renew, days, folder } =
+        init;
     let (client, service) = (
         single(client, "-client", "run the command for each host")?,
         single(service, "-service", "a sidecar stands for one service")?,
@@ -91,6 +95,13 @@ pub(crate) async fn run(init: Init) -> CommandResult {
     let adds = client.is_some() || prometheus || renew;
     let folder =
         folder.unwrap_or_else(|| if adds && Path::new(MANAGEMENT_TOKEN).exists() { "." } else { "cluster" }.into());
+    if kubernetes {
+        return kubernetes::create(&datacenter, days, &folder);
+    }
+    if adds && folder.join(kubernetes::SECRET).exists() {
+        let refusal = || Failure::usage("-client and -prometheus need servers with fixed addresses, which pods lack");
+        return if renew { kubernetes::renew(days, &folder) } else { Err(refusal()) };
+    }
     if !adds {
         let hint = "-primary names the directory that `callboard init` created for the primary datacenter";
         let primary = primary.as_deref().map(Directory::read).transpose().map_err(|failure| failure.hint(hint))?;

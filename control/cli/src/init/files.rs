@@ -38,32 +38,15 @@ struct RoleParts {
 impl Cluster {
     /// The paths and contents of all files.
     pub(super) fn files(&self) -> Result<Vec<(String, String)>, Failure> {
-        let failed = |error| Failure::caused_by(Kind::Failed, "creating the CA", &error);
-        let now = OffsetDateTime::now_utc();
-        let common_name = "Callboard Agent CA".to_owned();
         let (ca, management_token) = if let Some(primary) = &self.primary {
             (primary.ca.clone(), primary.management_token.clone())
         } else {
-            let options = AuthorityOptions { common_name, days: AUTHORITY_DAYS, names: Vec::new() };
-            (authority(&options, now).map_err(failed)?, Uuid::new_v4().to_string())
+            (new_authority()?, Uuid::new_v4().to_string())
         };
         let (gossip_key, dns_token) = (gossip_key()?, Uuid::new_v4());
         let RoleParts { links, token, prepare } = self.role_parts(&management_token);
-        let finish = format!(
-            include_str!("templates/finish.sh"),
-            prepare = prepare,
-            accessor = Uuid::new_v4(),
-            secret = dns_token
-        );
         let urls = urls(self.servers.iter().map(|server| server.address));
-        let common = [
-            (CA, ca.certificate.clone()),
-            (CA_KEY, ca.key.clone()),
-            (MANAGEMENT_TOKEN, format!("{management_token}\n")),
-            ("env.sh", format!(include_str!("templates/env.sh"), urls = urls)),
-            ("finish.sh", finish),
-        ];
-        let mut files = Vec::from(common.map(|(name, text)| (name.to_owned(), text)));
+        let mut files = common(&ca, &management_token, dns_token, &urls, &prepare);
         for server in &self.servers {
             let issued = issue(server, Role::Server, &self.datacenter, self.days, &ca, None)?;
             let others = self.servers.iter().filter(|other| other.name != server.name);
@@ -113,6 +96,33 @@ impl Cluster {
             ),
         }
     }
+}
+
+pub(super) fn new_authority() -> Result<Issued, Failure> {
+    let options =
+        AuthorityOptions { common_name: "Callboard Agent CA".to_owned(), days: AUTHORITY_DAYS, names: Vec::new() };
+    authority(&options, OffsetDateTime::now_utc())
+        .map_err(|error| Failure::caused_by(Kind::Failed, "creating the CA", &error))
+}
+
+/// The files that stay with the operator. `prepare` has the first steps of `finish.sh`.
+pub(super) fn common(
+    ca: &Issued,
+    management_token: &str,
+    dns_token: Uuid,
+    urls: &str,
+    prepare: &str,
+) -> Vec<(String, String)> {
+    let finish =
+        format!(include_str!("templates/finish.sh"), prepare = prepare, accessor = Uuid::new_v4(), secret = dns_token);
+    let files = [
+        (CA, ca.certificate.clone()),
+        (CA_KEY, ca.key.clone()),
+        (MANAGEMENT_TOKEN, format!("{management_token}\n")),
+        ("env.sh", format!(include_str!("templates/env.sh"), urls = urls)),
+        ("finish.sh", finish),
+    ];
+    files.map(|(name, text)| (name.to_owned(), text)).into()
 }
 
 /// Issues the certificate of a node, for its `key` or else a new one.

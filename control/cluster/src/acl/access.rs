@@ -8,6 +8,7 @@ use std::time::Duration;
 use callboard_proto::Check;
 use callboard_proto::acl::rows::{ANONYMOUS, TokenRow};
 use callboard_proto::acl::{Authority, Level, Resource};
+use callboard_proto::bridge;
 use callboard_proto::text::Text;
 
 /// The resource that a check belongs to: its service, or its node.
@@ -94,12 +95,19 @@ impl Access {
     #[must_use]
     pub fn may(&self, resource: Resource, name: &str, level: Level) -> bool {
         self.rights.as_ref().is_none_or(|rights| rights.authority.allows(resource, name, level))
+            && self.passes_guard(bridge::PRIVATE, resource, name)
+    }
+
+    /// The bridge's keys under `guarded` also need `acl:write`.
+    fn passes_guard(&self, guarded: &str, resource: Resource, name: &str) -> bool {
+        resource != Resource::Key || !name.starts_with(guarded) || self.may(Resource::Acl, "", Level::Write)
     }
 
     /// Whether an action is allowed on every resource whose name begins with `prefix`.
     #[must_use]
     pub fn may_all_under(&self, resource: Resource, prefix: &str, level: Level) -> bool {
         self.rights.as_ref().is_none_or(|rights| rights.authority.allows_all_under(resource, prefix, level))
+            && self.passes_guard(bridge::KEYS, resource, prefix)
     }
 
     /// Checks that an action on a named resource is allowed.

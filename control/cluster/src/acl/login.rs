@@ -2,6 +2,7 @@
 //!
 //! Public keys are part of the auth method's settings; nothing is fetched. Auth methods that would need to fetch keys
 //! can be stored, but a login with them is refused with that reason.
+//! The token of a [`ServiceAccount`] is verified by Kubernetes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -22,9 +23,10 @@ use serde_json::{Map, Value as Json};
 
 use super::{AclSettings, Secret, seed};
 
-/// The maximum number of public keys of one auth method, and the longest JWT, in bytes.
+/// The maximum number of public keys of one auth method.
 const KEYS_MAX: usize = 16;
-const PROOF_MAX: usize = 16 * 1024;
+/// The longest JWT, in bytes.
+pub const PROOF_MAX: usize = 16 * 1024;
 /// Default distance of a missing expiry or start of a JWT from the other times that it has.
 const LEEWAY: Duration = Duration::from_secs(150);
 /// Default allowance for clock differences.
@@ -157,20 +159,13 @@ fn keys(pem: &str) -> Vec<DecodingKey> {
         .collect()
 }
 
-/// Creates the token of a login.
+/// Verifies a bearer token with the keys of an auth method.
 ///
 /// # Errors
 /// See [`LoginError`].
-pub fn token(
-    registry: &Registry,
-    settings: &AclSettings,
-    method: &AuthMethodRow,
-    request: &LoginRequest,
-    secret: &Secret,
-    now: Duration,
-) -> Result<TokenRow, LoginError> {
+pub fn verify(method: &AuthMethodRow, bearer_token: &str, now: Duration) -> Result<Claims, LoginError> {
     if &*method.kind != "jwt" {
-        let text = format!("auth method type {} is not supported for logins; accepted: jwt", method.kind);
+        let text = format!("auth method type {} is not supported for logins; accepted: jwt, kubernetes", method.kind);
         return Err(LoginError::Unsupported(text));
     }
     let config: Map<String, Json> =
@@ -180,8 +175,23 @@ pub fn token(
         let text = "the auth method has no JWTValidationPubKeys; keys are never fetched from a URL";
         return Err(LoginError::Unsupported(text.to_owned()));
     }
-    let claims = claims(&jwt, &verified(&jwt, &request.bearer_token, now)?);
-    let (sources, roles) = bound(registry, settings, method, &claims)?;
+    Ok(claims(&jwt, &verified(&jwt, bearer_token, now)?))
+}
+
+/// Creates the token of a login.
+///
+/// # Errors
+/// See [`LoginError`].
+pub fn token(
+    registry: &Registry,
+    settings: &AclSettings,
+    method: &AuthMethodRow,
+    request: &LoginRequest,
+    claims: &Claims,
+    secret: &Secret,
+    now: Duration,
+) -> Result<TokenRow, LoginError> {
+    let (sources, roles) = bound(registry, settings, method, claims)?;
     if sources == Sources::default() && roles.is_empty() {
         return Err(LoginError::NoRule);
     }
@@ -265,9 +275,48 @@ fn check_times(settings: &JwtSettings, claims: &Map<String, Json>, now: Duration
 
 /// The claims of a login, under the names that the auth method's mappings give them.
 #[derive(Debug, Default)]
-struct Claims {
+pub struct Claims {
     value: Named<String>,
     list: Named<Vec<Text>>,
+    service_account: Named<String>,
+    pod: Named<String>,
+}
+
+/// The owner of a token of Kubernetes.
+#[derive(Debug)]
+pub struct ServiceAccount {
+    /// Its namespace.
+    pub namespace: String,
+    /// Its name.
+    pub name: String,
+    /// Its id.
+    pub uid: String,
+    /// The pod that the token was made for.
+    pub pod: Option<String>,
+}
+
+impl From<ServiceAccount> for Claims {
+    fn from(ServiceAccount { namespace, name, uid, pod }: ServiceAccount) -> Claims {
+        let fields = [("namespace", namespace), ("name", name), ("uid", uid)];
+        Claims {
+            service_account: Named(fields.map(|(field, value)| (field.to_owned(), value)).into()),
+            pod: Named(pod.map(|name| ("name".to_owned(), name)).into_iter().collect()),
+            ..Claims::default()
+        }
+    }
+}
+
+impl Claims {
+    /// The value of a variable in a binding rule.
+    fn variable(&self, name: &str) -> Option<String> {
+        let (group, field) = match name.split_once('.')? {
+            ("value", field) => (&self.value, field),
+            ("serviceaccount", field) => (&self.service_account, field),
+            ("pod", field) => (&self.pod, field),
+            _ => return None,
+        };
+        group.0.get(field).cloned()
+    }
 }
 
 #[derive(Debug, Default)]
@@ -275,13 +324,24 @@ struct Named<T>(BTreeMap<String, T>);
 
 impl Fields for Claims {
     fn schema() -> &'static Schema {
-        static SCHEMA: Schema =
-            Schema { fields: &[Field { name: "value", kind: Kind::Map }, Field { name: "list", kind: Kind::Map }] };
+        static SCHEMA: Schema = Schema {
+            fields: &[
+                Field { name: "value", kind: Kind::Map },
+                Field { name: "list", kind: Kind::Map },
+                Field { name: "serviceaccount", kind: Kind::Map },
+                Field { name: "pod", kind: Kind::Map },
+            ],
+        };
         &SCHEMA
     }
 
     fn get(&self, field: usize) -> Value<'_> {
-        if field == 0 { Value::Keyed(&self.value) } else { Value::Keyed(&self.list) }
+        match field {
+            0 => Value::Keyed(&self.value),
+            1 => Value::Keyed(&self.list),
+            2 => Value::Keyed(&self.service_account),
+            _ => Value::Keyed(&self.pod),
+        }
     }
 }
 
@@ -323,6 +383,7 @@ fn claims(settings: &JwtSettings, claims_map: &Map<String, Json>) -> Claims {
     Claims {
         value: Named(values.filter_map(|(claim, name)| Some((name.clone(), word(find(claim)?)?))).collect()),
         list: Named(lists.filter_map(|(claim, name)| Some((name.clone(), words(find(claim)?)))).collect()),
+        ..Claims::default()
     }
 }
 
@@ -340,7 +401,7 @@ fn bound(
         if !filter.map_err(|error| LoginError::Settings(error.to_string()))?.matches(claims) {
             continue;
         }
-        let value = |name: &str| claims.value.0.get(name.strip_prefix("value.")?).cloned();
+        let value = |name: &str| claims.variable(name);
         let fill = |text: &str| filled(text, value).map_err(LoginError::Settings);
         let name = fill(&rule.bind_name)?;
         match &*rule.bind_type {

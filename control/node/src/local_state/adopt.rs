@@ -1,15 +1,13 @@
 //! Finds the entries of a data directory without local state, in its copy of the registry. Pure.
 
 use callboard_cluster::identity::CONSUL_SERVICE;
+use callboard_proto::bridge::BRIDGE;
 use callboard_proto::check::CheckOwner;
 use callboard_proto::instance::STARTED_META;
 use callboard_proto::{Instance, InstanceId, NodeName};
 use callboard_registry::Registry;
 
 use super::entry::{Entry, Key, Registered, Writer, is_of_agent};
-
-/// The name of the bridge's own node, service and check, and the metadata key that marks a mirrored node or instance.
-pub const BRIDGE: &str = "callboard-bridge";
 
 /// The services and checks on a node that were registered with its agent, as far as the rows show it.
 pub(super) fn registered_on(registry: &Registry, node: &NodeName) -> Vec<(Key, Entry)> {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use callboard_cluster::identity::CONSUL_SERVICE;
 use callboard_proto::api::check::NewCheck;
+use callboard_proto::bridge::MASK;
 use callboard_proto::check::{CheckOwner, SERF_HEALTH};
 use callboard_proto::{Check, CheckId, Index, Instance, InstanceId, Node, NodeName};
 use callboard_registry::{Command, Missing, NodeUpdate, Prune, Registration, Registry, RowChange};
@@ -267,7 +268,7 @@ impl Entries {
         let known: HashSet<&CheckId> =
             self.registered().flat_map(|(_, entry)| &entry.checks).map(|check| &check.id).collect();
         let checks = registry.checks_on(&self.node).filter(|check| {
-            check.id.as_str() != SERF_HEALTH
+            ![SERF_HEALTH, MASK].contains(&check.id.as_str())
                 && !known.contains(&check.id)
                 && !is_known(&Key::Check(check.id.clone()))
                 && !services.contains(&Key::Service(check.instance.clone()))

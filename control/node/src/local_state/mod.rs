@@ -23,7 +23,6 @@ mod sync;
 #[cfg(test)]
 mod tests;
 
-pub use adopt::BRIDGE;
 pub use entry::Writer;
 pub use handle::{Answer, Folder, LocalState, WriteError, Written, is_final};
 pub use sync::run;

@@ -183,7 +183,27 @@ impl Command {
             Command::Decide(decision) => {
                 matches!(decision.verb, DecisionVerb::Weigh { .. } | DecisionVerb::ResetWeights)
             }
-            _ => false,
+            Command::DeregisterNode { .. }
+            | Command::DeregisterInstance { .. }
+            | Command::DeregisterCheck { .. }
+            | Command::UpdateCheck { .. }
+            | Command::KvSet { .. }
+            | Command::KvDelete { .. }
+            | Command::KvDeletePrefix { .. }
+            | Command::ConfigSet { .. }
+            | Command::ConfigDelete { .. }
+            | Command::Connect(_)
+            | Command::SessionCreate(_)
+            | Command::SessionDestroy { .. }
+            | Command::Acl(_)
+            | Command::Query(_)
+            | Command::Restore(_)
+            | Command::Autopilot(_)
+            | Command::SetCoordinates(_)
+            | Command::KeepAddresses(_)
+            | Command::Replicate(_)
+            | Command::Federate(_)
+            | Command::Noted(..) => false,
         }
     }
 

@@ -31,6 +31,22 @@ pub(crate) const STEPS: &[Step] = &[
         install::tool(&release("ed799add"))?;
         tests("binary(=install) and test(week::long_)")
     }),
+    Step::new("bridge", "100,000 keys, 1,500 tokens, an import of 500 MB, and an upgrade in a move", || {
+        install::all(&[], &[tools::CONSUL, release("ed799add")])?;
+        tests("binary(=cli) and test(/^bridge::.*::long_/)")
+    }),
+    Step::new(
+        "kubernetes",
+        "the images, the chart and the sidecar's fragment, with a real API server; needs root",
+        || {
+            let tools = [tools::KUBERNETES, tools::KUBECTL, tools::HELM, tools::ETCD, tools::COREDNS, tools::CONSUL];
+            install::all(
+                &[("ip", "iproute2"), ("curl", "curl"), ("openssl", "openssl"), ("skopeo", "skopeo")],
+                &tools,
+            )?;
+            tests("binary(=install) and test(kubernetes::long_)")
+        },
+    ),
     Step::new("random", "the unit tests and the modules that use a seed, with a random one", random),
     Step::new("presence", "200 processes through faults, then 100 are killed", || {
         soak("data_plane", "presence::fleet", &[("CALLBOARD_PRESENCE", "200")])
@@ -156,7 +172,7 @@ fn soak(binary: &str, name: &str, variables: &[(&str, &str)]) -> Outcome {
 fn packages() -> Outcome {
     install::all(&[("ip", "iproute2"), ("lintian", "lintian"), ("debootstrap", "debootstrap")], &[])?;
     run(&mut cargo(&["debian"]))?;
-    tests("binary(=install) and test(::long_) and not test(quickstart::)")
+    tests("binary(=install) and test(::long_) and not test(/^(quickstart|kubernetes)::/)")
 }
 
 /// Both steps share one build: a known bug has no effect unless `--bug` names it.

@@ -22,7 +22,7 @@ use crate::query::Query;
 use crate::request::call::Call;
 use crate::response::reply::{Failure, Response, json};
 use crate::route::schema::*;
-use crate::route::{Mark, Route, delete, put, query};
+use crate::route::{Bridged, Mark, Route, delete, put, query};
 
 /// The longest name of an auth method.
 const NAME_MAX: usize = 128;
@@ -53,6 +53,7 @@ pub(crate) const ROUTES: &[Route] = &[
     .returns(schema_of::<bool>())
     .manages_access(),
     query("/v1/acl/binding-rules", "List binding rules", rules)
+        .bridged(Bridged::Forwarded)
         .with(&[READ, FILTER, WHICH])
         .returns(schema_of::<Vec<BindingRule>>())
         .marked(Mark::AccessControl),
@@ -61,6 +62,7 @@ pub(crate) const ROUTES: &[Route] = &[
         .returns(schema_of::<BindingRule>())
         .manages_access(),
     query("/v1/acl/binding-rule/{id}", "Read a binding rule", rule)
+        .bridged(Bridged::Forwarded)
         .with(&[READ])
         .returns(schema_of::<BindingRule>())
         .marked(Mark::AccessControl),

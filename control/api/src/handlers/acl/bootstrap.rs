@@ -12,6 +12,7 @@ use tracing::warn;
 use super::input::uuid;
 use super::show::shown;
 use crate::guard::input::clip;
+use crate::request::body::decoding;
 use crate::request::call::{BODY_MAX, Call};
 use crate::response::reply::{self, Failure, Response, json};
 use crate::route::schema::*;
@@ -40,7 +41,7 @@ async fn bootstrap(call: &mut Call<'_>) -> Result<Response, Failure> {
     }
     let request: BootstrapRequest = match body.is_empty() {
         true => BootstrapRequest::default(),
-        false => from_slice(&body, Unknown::Refuse)?,
+        false => decoding(&body, |body| from_slice(body, Unknown::Refuse))?,
     };
     let secret = match request.bootstrap_secret.as_str() {
         "" => uuid::Uuid::new_v4().to_string(),

@@ -1,6 +1,7 @@
 //! `/v1/acl/login` and `/v1/acl/logout`: tokens that are created and deleted by a login.
 
 use callboard_cluster::acl::{Secret, UnknownToken, login, now};
+use callboard_node::kubernetes::Kubernetes;
 use callboard_proto::api::acl::{LoginRequest, Token};
 use callboard_registry::{AclCommand, Command, Write};
 
@@ -9,15 +10,17 @@ use crate::guard::input::clip;
 use crate::request::call::Call;
 use crate::response::reply::{Failure, Response, json};
 use crate::route::schema::*;
-use crate::route::{Mark, Route, post};
+use crate::route::{Bridged, Mark, Route, post};
 
 pub(crate) const ROUTES: &[Route] = &[
     post("/v1/acl/login", "Log in: exchange a JWT for a token", |call| Box::pin(log_in(call)))
+        .bridged(Bridged::Copied)
         .accepts(schema_of::<LoginRequest>())
         .returns(schema_of::<Token>())
         .marked(Mark::AccessControl)
         .marked(Mark::Referring),
     post("/v1/acl/logout", "Log out: delete the token that a login created", |call| Box::pin(log_out(call)))
+        .bridged(Bridged::Copied)
         .returns(schema_of::<bool>())
         .marked(Mark::AccessControl)
         .marked(Mark::Referring),
@@ -25,16 +28,22 @@ pub(crate) const ROUTES: &[Route] = &[
 
 async fn log_in(call: &mut Call<'_>) -> Result<Response, Failure> {
     let request: LoginRequest = call.acl_body("Login").await?;
-    let registry = call.api.cluster.registry();
-    let method = registry.acl_auth_method(&request.auth_method).ok_or_else(|| {
+    let method = call.api.cluster.registry().acl_auth_method(&request.auth_method).cloned().ok_or_else(|| {
         Failure::Forbidden(format!("ACL not found: auth method {:?} not found", clip(&request.auth_method)))
     })?;
+    let claims = match &*method.kind {
+        "kubernetes" => review(&method.config, &request.bearer_token).await?,
+        _ => login::verify(&method, &request.bearer_token, now())?,
+    };
     let secret = Secret::new(&uuid::Uuid::new_v4().to_string());
-    let token = login::token(&registry, call.api.acl.settings(), method, &request, &secret, now()).map_err(
-        |error| match error {
-            login::LoginError::Refused(_) | login::LoginError::NoRule => Failure::Forbidden(error.to_string()),
-            login::LoginError::Unsupported(_) | login::LoginError::Settings(_) => Failure::Refused(error.to_string()),
-        },
+    let token = login::token(
+        &call.api.cluster.registry(),
+        call.api.acl.settings(),
+        &method,
+        &request,
+        &claims,
+        &secret,
+        now(),
     )?;
     let global = |_| Failure::Refused("TokenLocality global needs an auth method of the primary datacenter".to_owned());
     call.stay_for(Some(&token)).map_err(global)?;
@@ -45,6 +54,28 @@ async fn log_in(call: &mut Call<'_>) -> Result<Response, Failure> {
     let registry = call.api.cluster.registry();
     let row = registry.acl_token(&accessor).ok_or(UnknownToken)?;
     Ok(json(&shown(&registry, row, secret.reveal()), call.pretty()))
+}
+
+/// Has Kubernetes verify a token.
+async fn review(config: &str, token: &str) -> Result<login::Claims, Failure> {
+    /// Anybody may try to log in, and must not flood the API server by that.
+    static TURNS: tokio::sync::Semaphore = tokio::sync::Semaphore::const_new(8);
+    let invalid = || login::LoginError::Refused("BearerToken is not a valid token of a service account".to_owned());
+    if token.trim().is_empty() || token.len() > login::PROOF_MAX {
+        return Err(invalid().into());
+    }
+    let _turn = TURNS.acquire().await;
+    let account = async { Kubernetes::of_auth_method(config)?.review(token).await }.await;
+    Ok(account.map_err(|error| Failure::Refused(error.to_string()))?.ok_or_else(invalid)?.into())
+}
+
+impl From<login::LoginError> for Failure {
+    fn from(error: login::LoginError) -> Failure {
+        match error {
+            login::LoginError::Refused(_) | login::LoginError::NoRule => Failure::Forbidden(error.to_string()),
+            login::LoginError::Unsupported(_) | login::LoginError::Settings(_) => Failure::Refused(error.to_string()),
+        }
+    }
 }
 
 async fn log_out(call: &Call<'_>) -> Result<Response, Failure> {

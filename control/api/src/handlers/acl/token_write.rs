@@ -90,7 +90,8 @@ pub(crate) async fn create(call: &mut Call<'_>) -> Result<Response, Failure> {
             return Err(Failure::Refused(text.to_owned()));
         }
     }
-    if request.auth_method.as_ref().is_some_and(|method| !method.is_empty()) {
+    let auth_method = request.auth_method.as_deref().unwrap_or_default();
+    if !auth_method.is_empty() && !call.imports() {
         let text = "Invalid Token: AuthMethod is set by a login only";
         return Err(Failure::BadRequest(text.to_owned()));
     }
@@ -102,6 +103,7 @@ pub(crate) async fn create(call: &mut Call<'_>) -> Result<Response, Failure> {
     token.description = description(&request.description)?;
     token.roles = roles(&registry, &request.roles)?;
     token.local = request.local;
+    token.auth_method = auth_method.into();
     token.expires = expires(call, &request, started)?;
     if !request.accessor_id.is_empty() {
         token.accessor = request.accessor_id.as_str().into();

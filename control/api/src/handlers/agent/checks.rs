@@ -20,6 +20,7 @@ use callboard_registry::{Command, Missing, Registration};
 use super::presence::{self, PRESENCE};
 use crate::Api;
 use crate::read::row_filter::filter;
+use crate::request::body::decoding;
 use crate::request::call::{BODY_MAX, Call, Owner};
 use crate::response::reply;
 use crate::response::reply::{Failure, Response};
@@ -101,7 +102,7 @@ fn checks(call: &Call<'_>) -> Result<Response, Failure> {
 async fn register(call: &mut Call<'_>) -> Result<Response, Failure> {
     let scope = call.scope()?;
     let body = call.body(BODY_MAX).await?;
-    let request: CheckRequest = super::definition::decode(&body)?;
+    let request: CheckRequest = decoding(&body, super::definition::decode)?;
     let instance = match request.service_id.as_str() {
         "" => InstanceId::none(),
         text => InstanceId::parse(text).map_err(|error| Failure::BadRequest(format!("Invalid ServiceID: {error}")))?,
@@ -149,7 +150,7 @@ async fn update_ttl(call: &Call<'_>, status: CheckStatus) -> Result<Response, Fa
 /// `update`: the body contains status and output.
 async fn update(call: &mut Call<'_>) -> Result<Response, Failure> {
     let body = call.body(BODY_MAX).await?;
-    let update: CheckUpdate = from_slice(&body, Unknown::Refuse)?;
+    let update: CheckUpdate = decoding(&body, |body| from_slice(body, Unknown::Refuse))?;
     let status = update.status.parse().map_err(|_| {
         let status: String = update.status.chars().take(64).collect();
         Failure::BadRequest(format!("Invalid check status: '{status}'; Status must be passing, warning or critical"))

@@ -11,6 +11,7 @@ use http::{HeaderName, HeaderValue};
 use crate::handlers::connect::ca::{Shape, roots};
 use crate::read::headers::stamp_cache;
 use crate::read::wait::Wait;
+use crate::request::body::decoding;
 use crate::request::call::{BODY_MAX, Call};
 use crate::response::reply::{Failure, Response, json};
 use crate::response::timestamp::rfc3339;
@@ -76,7 +77,7 @@ async fn leaf(call: &mut Call<'_>) -> Result<Response, Failure> {
 async fn authorize(call: &mut Call<'_>) -> Result<Response, Failure> {
     let options = call.read_options()?;
     let body = call.body(BODY_MAX).await?;
-    let asked: AuthorizeRequest = from_slice(&body, Unknown::Refuse)?;
+    let asked: AuthorizeRequest = decoding(&body, |body| from_slice(body, Unknown::Refuse))?;
     if asked.target.is_empty() {
         return Err(Failure::BadRequest("Target service must be specified".to_owned()));
     }

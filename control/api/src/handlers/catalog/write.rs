@@ -17,14 +17,16 @@ use callboard_registry::{Command, Missing, NodeUpdate, Prune, Registration};
 use crate::request::call::{BODY_MAX, Call};
 use crate::response::reply::{Failure, Response, json};
 use crate::route::schema::*;
-use crate::route::{Right, Route, put};
+use crate::route::{Bridged, Right, Route, put};
 
 pub(crate) const ROUTES: &[Route] = &[
     put("/v1/catalog/register", "Register a node, an instance and checks in one step", |call| Box::pin(register(call)))
+        .bridged(Bridged::ByNode)
         .accepts(schema_of::<RegisterRequest>())
         .returns(schema_of::<bool>())
         .needs(Right::Writing(&[Resource::Node, Resource::Service])),
     put("/v1/catalog/deregister", "Deregister a node, an instance or a check", |call| Box::pin(deregister(call)))
+        .bridged(Bridged::ByNode)
         .accepts(schema_of::<DeregisterRequest>())
         .returns(schema_of::<bool>())
         .needs(Right::Writing(&[Resource::Node, Resource::Service])),

@@ -10,6 +10,7 @@ use http::StatusCode;
 
 use crate::query::{Answer, Query};
 use crate::read::blocking::read;
+use crate::request::body::decoding;
 use crate::request::call::{BODY_MAX, Call};
 use crate::response::reply::{Failure, Response, encode};
 use crate::route;
@@ -40,7 +41,7 @@ async fn chain(call: &mut Call<'_>) -> Result<Response, Failure> {
     call.permit(Resource::Service, &service, Level::Read)?;
     let request: ChainRequest = match body.is_empty() {
         true => ChainRequest::default(),
-        false => from_slice(&body, Unknown::Refuse)
+        false => decoding(&body, |body| from_slice(body, Unknown::Refuse))
             .map_err(|error| Failure::BadRequest(format!("Request decoding failed: {}", error.detail())))?,
     };
     if !matches!(request.override_mesh_gateway.mode.as_str(), "" | "none" | "local" | "remote") {

@@ -23,13 +23,15 @@ use crate::read::row_filter::filter;
 use crate::request::call::Call;
 use crate::response::reply::{Failure, Response, encode, json};
 use crate::route::schema::*;
-use crate::route::{Host, Mark, Right, Route, delete, get, post, put, query};
+use crate::route::{Bridged, Host, Mark, Right, Route, delete, get, post, put, query};
 
 pub(crate) const ROUTES: &[Route] = &[
     query("/v1/connect/intentions", "List intentions by precedence", list)
+        .bridged(Bridged::Forwarded)
         .with(&[READ, FILTER])
         .returns(schema_of::<Vec<IntentionShown>>()),
     post("/v1/connect/intentions", "Create an intention with an id", |call| Box::pin(create(call)))
+        .bridged(Bridged::Copied)
         .at_primary()
         .accepts(schema_of::<IntentionBody>())
         .returns(schema_of::<IntentionId>())
@@ -52,6 +54,7 @@ pub(crate) const ROUTES: &[Route] = &[
     put("/v1/connect/intentions/exact", "Create or update the intention for a source and a destination", |call| {
         Box::pin(put_exact(call))
     })
+    .bridged(Bridged::Copied)
     .at_primary()
     .with(&[BOTH_ENDS])
     .accepts(schema_of::<IntentionBody>())
@@ -60,20 +63,24 @@ pub(crate) const ROUTES: &[Route] = &[
     delete("/v1/connect/intentions/exact", "Delete the intention for a source and a destination", |call| {
         Box::pin(delete_exact(call))
     })
+    .bridged(Bridged::Copied)
     .at_primary()
     .with(&[BOTH_ENDS])
     .returns(schema_of::<bool>())
     .marked(Mark::Referring),
     query("/v1/connect/intentions/{id}", "Read an intention by id", by_id)
+        .bridged(Bridged::Forwarded)
         .with(&[READ])
         .returns(schema_of::<IntentionShown>()),
     put("/v1/connect/intentions/{id}", "Update an intention by id", |call| Box::pin(put_by_id(call)))
+        .bridged(Bridged::Copied)
         .at_primary()
         .accepts(schema_of::<IntentionBody>())
         .returns(schema_of::<IntentionId>())
         .marked(Mark::Referring)
         .needs(Right::Writing(&[Resource::Intention])),
     delete("/v1/connect/intentions/{id}", "Delete an intention by id", |call| Box::pin(delete_by_id(call)))
+        .bridged(Bridged::Copied)
         .at_primary()
         .returns(schema_of::<bool>())
         .marked(Mark::Referring),

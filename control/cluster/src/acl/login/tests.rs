@@ -87,7 +87,15 @@ fn log_in(signer: &Signer, rules: &[(&str, &str, &str)], proof: &str) -> Result<
     let (registry, method) = world(signer, rules);
     let settings = AclSettings { datacenter: "dc1".into(), ..AclSettings::default() };
     let request = LoginRequest { bearer_token: proof.to_owned(), ..LoginRequest::default() };
-    token(&registry, &settings, &method, &request, &Secret::new("s"), NOW)
+    token(
+        &registry,
+        &settings,
+        &method,
+        &request,
+        &verify(&method, &request.bearer_token, NOW)?,
+        &Secret::new("s"),
+        NOW,
+    )
 }
 
 const ANY: &[(&str, &str, &str)] = &[("service", "${value.name}", "")];

@@ -1,0 +1,212 @@
+//! Gives every key, session, token and rule one home during a move from Consul.
+//!
+//! While Consul leads, it gets the requests that routes declare as [`Bridged`]. While Callboard leads, a key is locked
+//! only after the bridge has blocked it in Consul. During a cutover, requests wait.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use callboard_node::bridge::claim_key;
+use callboard_proto::NodeName;
+use callboard_proto::acl::{Level, Resource};
+use callboard_proto::api::decode::{Unknown, from_slice};
+use callboard_proto::api::query::Consistency;
+use callboard_proto::api::txn::{TxnError, TxnNode, TxnOpRequest, TxnShown};
+use callboard_proto::bridge::{ACTIVE, DRAIN, KEYS, PARAMETER, Phase, STATE, Side, TASKS, Task};
+use callboard_registry::{Command, KvCondition, Registry, Topic};
+use http::StatusCode;
+use tokio::time::timeout;
+
+use crate::api::Api;
+use crate::placement::consul;
+use crate::placement::consul_link::{ConsulLink, PATIENCE};
+use crate::request::body::decoding;
+use crate::request::call::{BODY_MAX, Call};
+use crate::response::reply::{self, Failure, Response};
+use crate::route::{Bridged, Mark, Route};
+
+/// How long a request waits for the end of a cutover.
+const CUTOVER_WAIT: Duration = Duration::from_secs(30);
+
+/// What a request reads or writes.
+#[derive(Default)]
+struct Subject {
+    writes: bool,
+    /// Whether it concerns rows that belong to the leading side.
+    is_shared: bool,
+    /// Whether it writes to a node of each side.
+    has_node: [bool; 2],
+    /// The keys that it locks, with their flags and positions.
+    locks: Vec<(String, u64, usize)>,
+}
+
+/// The move that applies to a request, after a cutover has ended.
+pub(crate) async fn settled(call: &Call<'_>, route: &Route) -> Result<Option<Arc<ConsulLink>>, Failure> {
+    let api = call.api;
+    if let Some(side) = call.params.get(PARAMETER) {
+        // The token may be newer than this server's state.
+        api.cluster.query(Consistency::Leader).await?;
+        call.permit(Resource::Acl, "", Level::Write)?;
+        return Ok(api.consul.current(&api.cluster.registry()).filter(|_| side == Side::Consul.to_string()));
+    }
+    if call.rest.starts_with(KEYS) {
+        return Ok(None);
+    }
+    if route.writes() {
+        api.cluster.query(Consistency::Leader).await?;
+    }
+    let is_settled = |registry: &Registry| !matches!(phase(api, registry), Some(Phase::Switching(_)));
+    if !route.is(Mark::Routine) && timeout(CUTOVER_WAIT, until(api, STATE, is_settled)).await.is_err() {
+        return Err(Failure::Refused("a cutover has not ended; the output of the bridge says why".to_owned()));
+    }
+    Ok(api.consul.current(&api.cluster.registry()))
+}
+
+fn phase(api: &Api, registry: &Registry) -> Option<Phase> {
+    api.consul.current(registry).map(|link| link.state.phase)
+}
+
+/// Waits until requests may have another home.
+pub(crate) async fn changed(api: &Api, link: &ConsulLink) {
+    let home = |link: &ConsulLink| (link.state.phase, link.state.forwards);
+    until(api, STATE, |registry| api.consul.current(registry).as_deref().map(home) != Some(home(link))).await;
+}
+
+async fn until(api: &Api, key: &str, holds: impl Fn(&Registry) -> bool) {
+    let mut subscription = api.cluster.hub().subscribe(&[Topic::Key(key.into())]);
+    while !holds(&api.cluster.registry()) {
+        subscription.changed().await;
+    }
+}
+
+/// Responds to a request, unless this node is to run it.
+pub(crate) async fn intercept(
+    call: &mut Call<'_>,
+    route: &Route,
+    target: &str,
+    link: &ConsulLink,
+) -> Result<Option<Response>, Failure> {
+    // A stream would outlast a cutover.
+    call.accept_changes = false;
+    if call.params.has(PARAMETER) {
+        return consul::forward(call, route, target, link).await.map(Some);
+    }
+    let subject = subject(call, route, link).await?;
+    let mut homes = subject.has_node;
+    homes[link.state.phase.leader().unwrap_or(Side::Callboard)] |= subject.is_shared;
+    let refusal = match homes {
+        [false, _] => return claim(call, route, subject.locks).await,
+        _ if !link.state.forwards && !subject.writes => return Ok(None),
+        [true, true] => "the transaction has operations for both Consul and Callboard; split it",
+        _ if route.bridged == Bridged::Refused => "Consul leads, and has no such write; repeat it after the cutover",
+        _ if !link.state.forwards => "this write belongs to Consul, which the servers cannot reach; send it there",
+        _ if subject.writes => return write(call, route, target, link).await.map(Some),
+        _ => return consul::forward(call, route, target, link).await.map(Some),
+    };
+    Err(Failure::Refused(format!("a move from Consul is under way: {refusal}")))
+}
+
+/// A body that cannot be decoded has no subject, and is refused by the handler.
+async fn subject(call: &mut Call<'_>, route: &Route, link: &ConsulLink) -> Result<Subject, Failure> {
+    let api = call.api;
+    let home = |node: &str| match NodeName::parse(node).is_ok_and(|node| api.is_mirror(&node)) {
+        true => Side::Consul,
+        false => Side::Callboard,
+    };
+    let mut subject = Subject { writes: route.writes(), ..Subject::default() };
+    if route.bridged == Bridged::ByNode {
+        let body = call.body(BODY_MAX).await?;
+        let named: TxnNode = decoding(&body, |body| from_slice(body, Unknown::Ignore)).unwrap_or_default();
+        call.stay_in(&named.datacenter)?;
+        subject.has_node[home(&named.node)] = true;
+    } else if route.is(Mark::Transaction) {
+        let max = api.limits.load().txn_body_max;
+        let body = call.body(max).await?;
+        let ops: Vec<TxnOpRequest> = decoding(&body, |body| from_slice(body, Unknown::Ignore)).unwrap_or_default();
+        subject.writes = ops.iter().any(TxnOpRequest::is_write);
+        for (position, op) in ops.into_iter().enumerate() {
+            subject.is_shared |= op.kv.is_some() || op.session.is_some();
+            subject.locks.extend(op.kv.filter(|op| op.verb == "lock").map(|op| (op.key, op.flags, position)));
+            let nodes =
+                [op.node.map(|op| op.node.node), op.service.map(|op| op.node), op.check.map(|op| op.check.node)];
+            nodes.iter().flatten().for_each(|node| subject.has_node[home(node)] = true);
+        }
+    } else {
+        subject.is_shared = !(route.bridged == Bridged::Copied && link.state.own.contains(call.rest));
+        if subject.writes && call.params.has("acquire") {
+            let flags = call.params.get("flags").and_then(|flags| flags.parse().ok());
+            subject.locks.push((call.rest.to_owned(), flags.unwrap_or_default(), 0));
+        }
+    }
+    Ok(subject)
+}
+
+async fn write(call: &mut Call<'_>, route: &Route, target: &str, link: &ConsulLink) -> Result<Response, Failure> {
+    let api = call.api;
+    let is_copied = route.bridged == Bridged::Copied;
+    if is_copied {
+        require_bridge(api, "copy this write from Consul")?;
+    }
+    let mut response = std::pin::pin!(consul::forward(call, route, target, link));
+    let response = tokio::select! {
+        biased;
+        () = changed(api, link), if !route.is(Mark::Routine) => {
+            let late = "a cutover began before Consul responded; the write may or may not have taken effect";
+            timeout(DRAIN / 2, response).await.map_err(|_| Failure::Refused(late.to_owned()))??
+        }
+        response = &mut response => response?,
+    };
+    if is_copied && response.status().is_success() {
+        let task = if route.is(Mark::AccessControl) { Task::CopyAccess } else { Task::CopyRules };
+        // The write has happened, and the response may hold a secret that the caller needs.
+        if let Err(error) = ask_bridge(api, &task).await {
+            tracing::warn!(route = route.template, %error, "a write in Consul has not been copied yet");
+        }
+    }
+    Ok(response)
+}
+
+/// Has the keys blocked in Consul. Returns the response if one of them is locked there.
+async fn claim(call: &Call<'_>, route: &Route, locks: Vec<(String, u64, usize)>) -> Result<Option<Response>, Failure> {
+    for (key, flags, op_index) in locks {
+        let claim = claim_key(&key);
+        let is_claimed = || call.api.cluster.registry().kv_get(&claim).is_some();
+        if is_claimed() || call.permit(Resource::Key, &key, Level::Write).is_err() {
+            continue;
+        }
+        require_bridge(call.api, "block this lock in Consul")?;
+        ask_bridge(call.api, &Task::Claim(key.clone(), flags)).await?;
+        if is_claimed() {
+            continue;
+        }
+        if !route.is(Mark::Transaction) {
+            return Ok(Some(reply::json(&false, call.pretty())));
+        }
+        let error = TxnError { op_index, what: format!("failed to lock key {key:?}, lock is already held in Consul") };
+        let mut response = reply::json(&TxnShown { results: None, errors: Some(vec![error]) }, call.pretty());
+        *response.status_mut() = StatusCode::CONFLICT;
+        return Ok(Some(response));
+    }
+    Ok(None)
+}
+
+fn require_bridge(api: &Api, purpose: &str) -> Result<(), Failure> {
+    let missing = || Failure::Refused(format!("a move from Consul is under way, and no bridge runs to {purpose}"));
+    api.cluster.registry().kv_get(ACTIVE).map(drop).ok_or_else(missing)
+}
+
+/// Gives the bridge a task, and waits until it is done.
+async fn ask_bridge(api: &Api, task: &Task) -> Result<(), Failure> {
+    let key = format!("{TASKS}{}", uuid::Uuid::new_v4());
+    let value = reply::encode(task, false)[..].into();
+    api.cluster
+        .propose(Command::KvSet { key: key.as_str().into(), value, flags: 0, condition: KvCondition::Always })
+        .await?;
+    if timeout(PATIENCE, until(api, &key, |registry| registry.kv_get(&key).is_none())).await.is_ok() {
+        return Ok(());
+    }
+    api.cluster.propose(Command::KvDelete { key: key.into(), cas: None }).await?;
+    Err(Failure::Refused(
+        "a move from Consul is under way, and the bridge does not respond; read its output".to_owned(),
+    ))
+}

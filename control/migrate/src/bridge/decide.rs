@@ -1,0 +1,107 @@
+//! Decides what becomes of one row. Pure.
+
+use callboard_proto::bridge::Side;
+
+use crate::document::{RowId, RowKind};
+use crate::ledger::{ABSENT, Entry, Marks};
+
+/// Who has locked a key on the following side.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Lock {
+    Free,
+    /// The bridge.
+    Blocked,
+    /// An application.
+    Held,
+}
+
+/// What is known of a row.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Case {
+    pub(super) leader: Side,
+    pub(super) now: Marks,
+    pub(super) entry: Option<Entry>,
+    pub(super) lock: Lock,
+    /// Whether the operator discards the writes on the following side.
+    pub(super) overwrites: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Step {
+    /// It is in step.
+    Record,
+    /// The follower gets the leader's state.
+    Write,
+    /// The same, in place of a user's write.
+    Replace,
+    /// A token that was deleted in Consul is deleted in Callboard, although Callboard leads.
+    Revoke,
+    /// Only Callboard has it, and keeps it to itself.
+    Own,
+    /// The follower has stored it with other contents.
+    Altered,
+    /// A user has written it on the following side.
+    Conflict,
+}
+
+pub(super) fn decide(row: &RowId, case: Case) -> Step {
+    let Case { leader, now, entry, lock, overwrites } = case;
+    let follower = leader.other();
+    let is_token = row.noun == RowKind::Token;
+    let is_own = now[Side::Consul] == ABSENT && entry.map_or(leader == Side::Consul, |entry| entry == Entry::Own);
+    let then = match (lock, entry) {
+        _ if now[leader] == now[follower] => return Step::Record,
+        // Deleting the key would end the block.
+        (Lock::Blocked, _) if now[leader] == ABSENT => return Step::Record,
+        (Lock::Held, _) => return Step::Conflict,
+        (Lock::Blocked, _) | (_, Some(Entry::Writing)) => return Step::Write,
+        _ if is_own && overwrites && leader == Side::Callboard && !is_token => return Step::Write,
+        _ if is_own => return Step::Own,
+        (_, Some(Entry::Own)) if leader == Side::Consul => return Step::Replace,
+        (_, Some(Entry::Synced(then))) => then,
+        (_, Some(Entry::Own) | None) => [ABSENT; 2],
+    };
+    if now[follower] == then[follower] {
+        return if now == then && !now.contains(&ABSENT) { Step::Altered } else { Step::Write };
+    }
+    if is_token && now[follower] == ABSENT && leader == Side::Callboard {
+        return Step::Revoke;
+    }
+    // A conflict must not hold up a revocation.
+    let changes_rights = row.grants() && ![ABSENT, now[leader]].contains(&then[leader]) && now[follower] != ABSENT;
+    if overwrites || changes_rights { Step::Replace } else { Step::Conflict }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_history_of_a_row_has_its_step() {
+        use {RowKind::*, Side::*};
+        let synced = Some(Entry::Synced([1, 1]));
+        // The step without and with `overwrite`.
+        for (noun, leader, entry, now, steps) in [
+            (Key, Consul, None, [1, 0], [Step::Write; 2]),
+            (Key, Consul, None, [0, 1], [Step::Own; 2]),
+            (Key, Consul, None, [1, 2], [Step::Conflict, Step::Replace]),
+            (Token, Consul, synced, [0, 1], [Step::Write; 2]),
+            (Token, Consul, synced, [0, 2], [Step::Replace; 2]),
+            (Token, Consul, synced, [1, 0], [Step::Conflict, Step::Replace]),
+            (Token, Callboard, synced, [0, 1], [Step::Revoke; 2]),
+            (Token, Callboard, synced, [0, 2], [Step::Revoke; 2]),
+            (Token, Callboard, None, [0, 1], [Step::Write; 2]),
+            (Token, Callboard, Some(Entry::Own), [0, 1], [Step::Own; 2]),
+            (Policy, Callboard, Some(Entry::Own), [0, 1], [Step::Own, Step::Write]),
+            (Key, Callboard, None, [1, 0], [Step::Conflict, Step::Replace]),
+            (Key, Callboard, synced, [2, 3], [Step::Conflict, Step::Replace]),
+            (Key, Callboard, Some(Entry::Writing), [2, 3], [Step::Write; 2]),
+            (Config, Callboard, Some(Entry::Synced([1, 2])), [1, 2], [Step::Altered; 2]),
+        ] {
+            let row = RowId { noun, name: "a".to_owned() };
+            let found =
+                [false, true].map(|overwrites| decide(&row, Case { leader, now, entry, lock: Lock::Free, overwrites }));
+            assert_eq!(found, steps, "{noun:?} {leader} {entry:?} {now:?}");
+        }
+    }
+}

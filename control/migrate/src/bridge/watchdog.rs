@@ -1,0 +1,129 @@
+//! Makes mirrored hosts critical when no bridge updates them.
+//!
+//! Rows in Consul's catalog never expire, so every known agent of each side does this: an HTTP check sends a transaction
+//! to the agent itself. The transaction fails while the key of [`ALIVE`] exists. After that it succeeds once.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use callboard_node::api_target::Target;
+use callboard_proto::bridge::{BRIDGE, Side};
+use serde_json::{Value, json};
+
+use super::lease::ALIVE;
+use super::report::{Finding, Round};
+use super::{mask, servers};
+use crate::error::Error;
+use crate::json::{digest, rows, text};
+use crate::remote::Remote;
+use crate::{hosts, store};
+
+/// The number of nodes in one transaction, which has three further operations.
+const NODES: usize = 60;
+/// The prefix of the keys without which a transaction fails.
+pub(super) const ARMED: &str = "callboard-bridge/armed/";
+const DOING: &str = "setting up the watchdog";
+
+/// The check of a mirrored node. It takes the place of `serfHealth`, for which Consul would reap a node without a member.
+pub(super) fn host_check(node: &str, status: &str, output: &str) -> Value {
+    json!({"Node": node, "CheckID": BRIDGE, "Name": "Mirrored host", "Status": status, "Output": output})
+}
+
+/// What the watchdogs of one side do.
+#[derive(Clone, PartialEq)]
+pub(super) struct Cover {
+    /// The nodes that become critical.
+    pub(super) mirrors: BTreeSet<String>,
+    /// The nodes that become visible again, because their stand-ins fail.
+    pub(super) masked: BTreeSet<String>,
+    pub(super) secret: Option<String>,
+}
+
+impl Cover {
+    /// The bodies of the transactions, by an id that changes with them.
+    fn transactions(&self) -> BTreeMap<String, String> {
+        let failed = self.mirrors.iter().map(|node| host_check(node, "critical", "No bridge updates this host"));
+        let failed = failed.map(|check| json!({"Check": {"Verb": "set", "Check": check}}));
+        let writes = Vec::from_iter(failed.chain(self.masked.iter().map(|node| mask::operation("delete", node))));
+        let transaction = |writes: &[Value]| {
+            let id = format!("{:016x}", digest(&[json!([writes, self.secret]).to_string().as_bytes()]));
+            let armed = format!("{ARMED}{id}");
+            let guards = [("check-not-exists", ALIVE), ("get", &armed), ("delete", &armed)];
+            let guards = guards.map(|(verb, key)| json!({"KV": {"Verb": verb, "Key": key}}));
+            (id, json!([&guards, writes].concat()).to_string())
+        };
+        writes.chunks(NODES).map(transaction).collect()
+    }
+}
+
+/// Brings the watchdogs of a side up to date, and reports those that do not work.
+pub(super) async fn arm(remote: &Remote, side: Side, cover: &Cover, round: &mut Round) -> Result<(), Error> {
+    let transactions = cover.transactions();
+    let armed: BTreeMap<String, bool> = store::load_all(remote, ARMED).await?;
+    for id in transactions.keys().filter(|id| !armed.contains_key(*id)) {
+        store::save(remote, &format!("{ARMED}{id}"), &true).await?;
+    }
+    let register = async |agent: &Remote| register(agent, cover.secret.as_deref(), &transactions).await;
+    let results = servers::at_each(remote, remote.urls(), register).await;
+    // This disarms the watchdogs at agents that were not reached.
+    for id in armed.keys().filter(|id| !transactions.contains_key(*id)) {
+        store::erase(remote, &format!("{ARMED}{id}")).await?;
+    }
+    let finding = if results.iter().any(|(_, result)| result.is_ok()) { Finding::Note } else { Finding::Refused };
+    for (url, error) in results.iter().filter_map(|(url, result)| Some((url, result.as_ref().err()?))) {
+        round.add(finding, format!("the watchdog in {side} does not work at {url}: {error}"));
+    }
+    if results.len() == 1 && servers::peers(remote).await?.len() > 1 {
+        let flag = ["-from", "-http-addr"][side];
+        round.add(Finding::Note, format!("the bridge depends on one agent of {side}; list all servers in {flag}"));
+    }
+    Ok(())
+}
+
+async fn register(agent: &Remote, secret: Option<&str>, transactions: &BTreeMap<String, String>) -> Result<(), Error> {
+    let own = Target::new("/v1/agent/checks").parameter("filter", format!("ServiceID == \"{BRIDGE}\""));
+    let present: BTreeMap<String, Value> = agent.json(DOING, own).await?;
+    let check_id = |id: &String| format!("{BRIDGE}:{id}");
+    if present.keys().cloned().eq(transactions.keys().map(check_id)) {
+        let mut outputs = present.values().map(|check| text(check, "Output"));
+        return outputs
+            .find(|output| !output.is_empty() && !output.contains(BRIDGE))
+            .map_or(Ok(()), |output| Err(Error::Failed(output)));
+    }
+    let url = format!("{}{}", agent.urls()[0], agent.complete(Target::new("/v1/txn")).as_str());
+    let checks = transactions.iter().map(|(id, body)| {
+        json!({
+            "CheckID": check_id(id),
+            "Name": "Watchdog of the bridge",
+            "Notes": "Critical with status 409 is the normal state of this check.",
+            "HTTP": url,
+            "Method": "PUT",
+            "Header": secret.map(|secret| json!({"X-Consul-Token": [secret]})),
+            "Body": body,
+            "Interval": "5s",
+            // The agent calls itself, and its checks do not trust its own CA by default.
+            "TLSSkipVerify": true,
+        })
+    });
+    let target = Target::new("/v1/agent/service/register").parameter("replace-existing-checks", true);
+    agent.put_json(DOING, target, &json!({"Name": BRIDGE, "Checks": Value::from_iter(checks)})).await.map(drop)
+}
+
+/// Removes the watchdogs of a side. Returns those that are left.
+pub(super) async fn remove(remote: &Remote, urls: Vec<String>) -> Result<Vec<String>, Error> {
+    let doing = "removing it";
+    store::erase(remote, ARMED).await?;
+    let remove = async |agent: &Remote| {
+        let removed = agent.put(doing, Target::of("/v1/agent/service/deregister/", BRIDGE), "").await;
+        // Versions differ in their response for a service that is already gone.
+        let services: BTreeMap<String, Value> = agent.json(doing, Target::new("/v1/agent/services")).await?;
+        if services.contains_key(BRIDGE) { removed.map(drop) } else { Ok(()) }
+    };
+    let results = servers::at_each(remote, urls, remove).await;
+    for row in rows(remote.json(doing, Target::of("/v1/catalog/service/", BRIDGE)).await?) {
+        hosts::deregister(remote, &json!({"Node": row["Node"], "ServiceID": BRIDGE})).await?;
+    }
+    Ok(results
+        .into_iter()
+        .filter_map(|(url, result)| Some(format!("the watchdog at {url}: {}", result.err()?)))
+        .collect())
+}
