@@ -10,7 +10,7 @@
 //! - [`coordinate`]: network coordinates and distances of nodes;
 //! - [`acl`]: access control: resources, rules, and how they are evaluated;
 //! - [`api`]: Consul's HTTP API: query parameters, headers and bodies, exactly as clients know them;
-//! - [`duration`]: durations in Go's notation;
+//! - [`duration`]: durations in Go's notation; [`backoff`]: pauses between attempts;
 //! - [`filter`]: the `?filter=` language;
 //! - [`hcl`]: the language of configuration files and rules;
 //! - [`dns`]: from a DNS question to its records.
@@ -21,6 +21,7 @@
 #[cfg(feature = "server")]
 pub mod acl;
 pub mod api;
+pub mod backoff;
 #[cfg(feature = "server")]
 pub mod bridge;
 pub mod check;

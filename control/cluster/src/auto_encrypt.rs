@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use callboard_proto::NodeName;
+use callboard_proto::backoff;
 use rcgen::KeyPair;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
@@ -70,9 +71,11 @@ impl AutoEncrypt {
     async fn keep(&self, cluster: &Cluster) {
         // Certificates expire by the wall clock, which also runs while a host is suspended.
         let mut held: Option<(String, SystemTime)> = None;
-        let (mut pause, mut logged) = (FIRST_PAUSE, Vec::new());
+        let mut logged = Vec::new();
+        let mut attempt = 1_u32;
         loop {
-            tokio::time::sleep(pause).await;
+            let longest = if held.is_some() { POLL_INTERVAL } else { RETRY_INTERVAL };
+            tokio::time::sleep(backoff::doubling(FIRST_PAUSE, longest, attempt)).await;
             let members = cluster.members();
             let servers = members.iter().filter(|member| member.is_up() && member.info.is_server());
             let servers: Vec<_> = servers.map(|member| member.info.rpc).collect();
@@ -92,7 +95,7 @@ impl AutoEncrypt {
                     logged.push(error.to_string());
                 }
             }
-            pause = (pause * 2).min(if held.is_some() { POLL_INTERVAL } else { RETRY_INTERVAL });
+            attempt = attempt.saturating_add(1);
         }
     }
 

@@ -17,6 +17,7 @@ mod error;
 pub mod fuzz;
 mod gossip;
 mod handle;
+mod http2;
 pub mod identity;
 pub mod links;
 mod membership;

@@ -23,8 +23,7 @@ impl Backoff {
     /// holds, and at least half remains, so a failing server is not overloaded.
     #[must_use]
     pub fn delay(&self, failures: u32, random: u32) -> Duration {
-        let doubled = self.base.saturating_mul(1u32 << failures.saturating_sub(1).min(31));
-        let full = doubled.min(self.max);
+        let full = callboard_proto::backoff::doubling(self.base, self.max, failures);
         full - full.mul_f64(0.5 * f64::from(random) / f64::from(u32::MAX)).min(full)
     }
 }

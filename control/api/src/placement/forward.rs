@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use callboard_cluster::Error;
-use callboard_cluster::links::{LinkBody, LinkError, whole_body};
+use callboard_cluster::links::{Body, LinkError, whole_body};
 use callboard_proto::Index;
 use callboard_proto::api::config::ConfigShown;
 use callboard_proto::api::meta::TOKEN;
@@ -178,7 +178,7 @@ fn check_link(call: &Call<'_>, route: &Route, datacenter: &str) -> Result<(), Fa
     Ok(())
 }
 
-async fn send_archive(api: &Api, link: Option<&str>, request: Request<LinkBody>) -> Result<Response, Failure> {
+async fn send_archive(api: &Api, link: Option<&str>, request: Request<Body>) -> Result<Response, Failure> {
     if let Some(datacenter) = link {
         return over_link(api, api.links.send(datacenter, request), transfer::forwarded).await;
     }

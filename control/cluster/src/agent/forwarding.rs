@@ -6,18 +6,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::{Request, Response};
-use tokio::time::Instant;
-use tracing::debug;
 
 use crate::acl::{AccessRules, Secret, TokenUse};
 use crate::error::Error;
 use crate::handle::Cluster;
-use crate::rpc::{Connection, LOG_INDEX, Lane, RpcError, decode, encode};
+use crate::rpc::{LOG_INDEX, Lane, RpcError, decode, encode};
 
 /// How long the leader may take for a request. A request for a certificate may wait for a newer one.
 const RESPONSE_MAX: Duration = Duration::from_secs(900);
-/// How long connecting to a server may take.
-const CONNECT_MAX: Duration = Duration::from_secs(2);
 /// How long the leader may take to tell its settings.
 const RULES_MAX: Duration = Duration::from_secs(2);
 
@@ -34,25 +30,6 @@ impl Cluster {
     ) -> Result<Response<Bytes>, Error> {
         let response = self.forwarder.client.request(server, Lane::General, request, timeout).await;
         response.map_err(|error| Error::Forwarded(error.to_string().into()))
-    }
-
-    /// Opens a connection to a server, for the streaming requests of clients.
-    ///
-    /// # Errors
-    /// [`Error::NoLeader`] if no server can be reached.
-    pub async fn connect_to_server(&self) -> Result<(SocketAddr, Connection), Error> {
-        let mut servers = self.servers_up();
-        fastrand::shuffle(&mut servers);
-        // The agent notices when its own server hangs or is cut off, and knows less about the others.
-        let own = self.server();
-        servers.sort_by_key(|server| Some(*server) != own);
-        for server in servers {
-            match self.forwarder.client.stream(server, Lane::General, Instant::now() + CONNECT_MAX).await {
-                Ok(stream) => return Ok((server, stream)),
-                Err(error) => debug!(error = &error as &dyn std::error::Error, %server, "a server cannot be reached"),
-            }
-        }
-        Err(Error::NoLeader)
     }
 
     /// The token for a write of this node itself; none on servers, which are trusted.

@@ -18,13 +18,13 @@ use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
 use tracing::warn;
 
-use super::connection::{LinkBody, Sender};
 use super::directory::{Directory, Record, WanServer};
 use super::greeting::Greeting;
 use super::primary::Claim;
 use crate::acl::digest;
 use crate::gossip::MemberStatus;
 use crate::handle::Cluster;
+use crate::http2::{Body, Sender};
 use crate::rpc::caller::Role;
 use crate::sockets::Dialer;
 use crate::tls::Tls;
@@ -105,7 +105,7 @@ pub struct LinkStatus {
 
 /// The state of one link. Without a sender and an error, it is being connected.
 pub(super) struct Link {
-    pub(super) sender: Option<(SocketAddr, Sender)>,
+    pub(super) sender: Option<Sender>,
     pub(super) error: Option<String>,
     pub(super) round_trip: Option<Duration>,
     pub(super) heard: Option<Instant>,
@@ -237,7 +237,7 @@ impl Links {
             datacenter: datacenter.to_owned(),
             cluster,
             servers,
-            connected: link.sender.as_ref().map(|(address, _)| *address),
+            connected: link.sender.as_ref().map(|sender| sender.address),
             round_trip: link.round_trip,
             last_contact: link.heard.map(|at| at.elapsed()),
             leaderless: link.leaderless_since.map(|at| at.elapsed()),
@@ -257,7 +257,7 @@ impl Links {
     ///
     /// # Errors
     /// See [`LinkError`] for whether the request was sent.
-    pub async fn send(&self, datacenter: &str, request: Request<LinkBody>) -> Result<Response<Incoming>, LinkError> {
+    pub async fn send(&self, datacenter: &str, request: Request<Body>) -> Result<Response<Incoming>, LinkError> {
         let (mut changed, deadline) = (self.subscribe(), Instant::now() + SILENCE_MAX);
         let (sender, requests) = loop {
             self.0
@@ -268,7 +268,7 @@ impl Links {
                 .ok_or(LinkError::Unknown)?;
             let state = |link: &mut Link| (link.sender.clone(), link.error.is_some(), link.requests.clone());
             match self.with_link(datacenter, state) {
-                (Some((_, sender)), _, requests) => break (sender, requests),
+                (Some(sender), _, requests) => break (sender, requests),
                 (None, true, _) => return Err(LinkError::Down),
                 (None, false, _) => {
                     _ = tokio::time::timeout_at(deadline, changed.changed()).await.map_err(|_| LinkError::Down)?;
@@ -280,7 +280,7 @@ impl Links {
     }
 
     /// As [`Self::send`], and reads the whole response.
-    pub async fn fetch(&self, datacenter: &str, request: Request<LinkBody>) -> Result<Response<Bytes>, LinkError> {
+    pub async fn fetch(&self, datacenter: &str, request: Request<Body>) -> Result<Response<Bytes>, LinkError> {
         let (head, body) = self.send(datacenter, request).await?.into_parts();
         match Limited::new(body, RESPONSE_MAX).collect().await {
             Ok(body) => Ok(Response::from_parts(head, body.to_bytes())),

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
+use callboard_proto::backoff;
 use callboard_registry::Topic;
 use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
@@ -15,10 +16,11 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, info, warn};
 
-use super::connection::{Cause, Connection, whole_body};
+use super::connection::Connection;
 use super::greeting::Greeting;
 use super::handle::{Links, SILENCE_MAX};
 use crate::gossip::join::resolve;
+use crate::http2::{Cause, whole_body};
 use crate::private_files;
 
 /// The port of an address that names none.
@@ -60,8 +62,8 @@ impl Links {
 
     /// The name is resolved again for each attempt, which also finds a datacenter whose servers have all moved.
     async fn keep_joined(&self, address: &str) {
-        let (mut joined, mut pause) = (None::<String>, INTERVAL);
-        loop {
+        let mut joined = None::<String>;
+        for attempt in 1..=u32::MAX {
             let is_up = joined.as_ref().and_then(|name| self.status(name)?.connected).is_some();
             if !is_up {
                 match self.join(address).await {
@@ -71,8 +73,7 @@ impl Links {
                     Err(_) => {}
                 }
             }
-            sleep(pause.min(self.0.options.retry_interval)).await;
-            pause = pause.saturating_mul(2);
+            sleep(backoff::doubling(INTERVAL, self.0.options.retry_interval, attempt)).await;
         }
     }
 
@@ -128,7 +129,7 @@ impl Links {
         let tell = |address| async move {
             let (connection, _) = self.connect(address).await?;
             let request = Request::post(path).body(whole_body(body.clone())).map_err(|error| error.to_string())?;
-            in_time(address, connection.sender.clone().send(request)).await.map(drop)
+            in_time(address, connection.sender.send(request)).await.map(drop)
         };
         for reason in join_all(self.siblings().into_iter().map(tell)).await.into_iter().filter_map(Result::err) {
             debug!(path, reason, "could not reach a server of this datacenter");
@@ -170,7 +171,8 @@ impl Links {
                 if reason.is_some() && link.error != reason {
                     warn!(datacenter, reason, "the link to another datacenter is down");
                 }
-                (link.sender, link.error) = (None, reason);
+                link.sender = None;
+                link.error = reason;
             });
             self.0.changed.send_replace(());
             tokio::time::sleep_until(begun + INTERVAL).await;
@@ -196,7 +198,7 @@ impl Links {
         while let Some(result) = attempts.next().await {
             match result {
                 Ok((connection, theirs)) if theirs.datacenter != datacenter => {
-                    reasons.push(format!("{} is a server of {}", connection.address, theirs.datacenter));
+                    reasons.push(format!("{} is a server of {}", connection.sender.address, theirs.datacenter));
                 }
                 Ok((connection, theirs)) if theirs.has_leader => return Ok((connection, true)),
                 Ok((connection, _)) => leaderless = Some((connection, false)),
@@ -210,13 +212,15 @@ impl Links {
     /// Uses a connection until it fails, or a better one instead. Returns the address that failed, and why.
     async fn hold(&self, datacenter: &str, mut connection: Connection) -> (SocketAddr, String) {
         loop {
-            info!(datacenter, server = %connection.address, "linked with another datacenter");
-            let sender = Some((connection.address, connection.sender.clone()));
-            self.with_link(datacenter, |link| (link.sender, link.error) = (sender, None));
+            info!(datacenter, server = %connection.sender.address, "linked with another datacenter");
+            self.with_link(datacenter, |link| {
+                link.sender = Some(connection.sender.clone());
+                link.error = None;
+            });
             self.0.changed.send_replace(());
             connection = tokio::select! {
-                reason = self.greet_regularly(datacenter, &connection) => return (connection.address, reason),
-                better = self.find_leader(datacenter, connection.address) => better,
+                reason = self.greet_regularly(datacenter, &connection) => return (connection.sender.address, reason),
+                better = self.find_leader(datacenter, connection.sender.address) => better,
             };
         }
     }
@@ -227,7 +231,7 @@ impl Links {
             sleep(INTERVAL).await;
             if self.with_link(datacenter, |link| link.leaderless_since.is_some_and(|since| since.elapsed() > INTERVAL))
                 && let Ok((other, true)) = self.connect_any(datacenter, Some(present)).await
-                && other.address != present
+                && other.sender.address != present
             {
                 return other;
             }
@@ -244,7 +248,7 @@ impl Links {
             };
             let theirs = match greeted {
                 Ok(theirs) => theirs,
-                Err(error) => return format!("{}: {error}", connection.address),
+                Err(error) => return format!("{}: {error}", connection.sender.address),
             };
             self.with_link(datacenter, |link| {
                 link.round_trip = Some((link.round_trip.unwrap_or(begun.elapsed()) * 7 + begun.elapsed()) / 8);
@@ -252,8 +256,8 @@ impl Links {
                 link.following = theirs.following;
                 link.leaderless_since = link.leaderless_since.or(link.heard).filter(|_| !theirs.has_leader);
             });
-            if tokio::time::timeout_at(begun + INTERVAL, connection.closed.cancelled()).await.is_ok() {
-                return format!("{} closed the connection", connection.address);
+            if tokio::time::timeout_at(begun + INTERVAL, connection.sender.closed.cancelled()).await.is_ok() {
+                return format!("{} closed the connection", connection.sender.address);
             }
         }
     }

@@ -12,7 +12,7 @@ mod keep;
 mod primary;
 mod serve;
 
-pub use connection::{LinkBody, whole_body};
+pub use crate::http2::{Body, whole_body};
 pub use directory::WanServer;
 pub use handle::{LinkError, LinkOptions, LinkStatus, Links};
 pub use primary::membership_proof;

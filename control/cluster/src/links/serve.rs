@@ -19,12 +19,13 @@ use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
 
-use super::connection::{CONNECTION_WINDOW, Cause, LinkBody, STREAM_WINDOW, Until, whole_body};
+use super::connection::SETTINGS;
 use super::greeting::{self, GREETING_MAX, Greeting};
 use super::handle::{Links, REQUESTS_MAX};
 use crate::agent::access_control::AgentResponse;
 use crate::client_connections::ClientConnections;
 use crate::descriptors::{Descriptor, Purpose};
+use crate::http2::{Body, Cause, Until, whole_body};
 use crate::rpc::refusals::Refusals;
 use crate::sockets::{Listener, Stream};
 
@@ -116,7 +117,8 @@ impl Port {
         let closed = CancellationToken::new();
         let mut builder = http2::Builder::new(Until(closed.clone()));
         let _close = closed.drop_guard();
-        builder.initial_stream_window_size(STREAM_WINDOW).initial_connection_window_size(CONNECTION_WINDOW);
+        builder.initial_stream_window_size(SETTINGS.stream_window);
+        builder.initial_connection_window_size(SETTINGS.connection_window);
         // Bodies that do not end come in addition to the waiting requests, and all of these may be cancelled at once.
         builder.max_concurrent_streams(4 * REQUESTS_MAX as u32).max_pending_accept_reset_streams(REQUESTS_MAX);
         let quiet = async {
@@ -132,7 +134,7 @@ impl Port {
         }
     }
 
-    async fn answer(&self, caller: &Caller, request: Request<Incoming>) -> Response<LinkBody> {
+    async fn answer(&self, caller: &Caller, request: Request<Incoming>) -> Response<Body> {
         let (path, datacenter) = (request.uri().path(), caller.datacenter.borrow().clone());
         if path == greeting::PATH {
             let greeted = self.greeted(caller, request.into_body()).await.map_err(|error| error.to_string());
@@ -169,7 +171,7 @@ impl Port {
     }
 }
 
-fn text(status: StatusCode, text: String) -> Response<LinkBody> {
+fn text(status: StatusCode, text: String) -> Response<Body> {
     let mut response = Response::new(whole_body(text));
     *response.status_mut() = status;
     response

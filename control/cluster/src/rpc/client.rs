@@ -17,18 +17,18 @@ use callboard_proto::NodeName;
 use http::header::HOST;
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
 use http_body::Frame;
-use http_body_util::{BodyExt, Full, Limited, StreamBody};
+use http_body_util::{BodyExt, Limited, StreamBody};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::connections::Connections;
-use super::pooled::{Body, PooledConnection};
+use super::pooled::PooledConnection;
 use super::refusals::Refusals;
 use super::tls::{RpcTls, connect};
 use super::wire::{AGENT, NO_QUORUM, PARTIES, Parties, TOKEN};
 use crate::acl::Secret;
 use crate::gossip::Gossip;
+use crate::http2::{Body, Sender, whole_body};
 use crate::sockets::{Dialer, Stream};
 
 /// How long connecting may take, TLS included.
@@ -119,9 +119,9 @@ pub(crate) struct RpcClient {
     dialer: Arc<dyn Dialer>,
     tls: Option<RpcTls>,
     /// The connections of a client agent that carry many requests at a time.
-    pub(super) multiplexed: Connections,
+    pub(super) multiplexed: Arc<Mutex<HashMap<SocketAddr, Sender>>>,
     /// The name of this node, if it is a client agent.
-    pub(super) agent: Option<HeaderValue>,
+    agent: Option<HeaderValue>,
     /// Whether this node leads; unset until the consensus engine runs.
     leadership: Arc<OnceLock<watch::Receiver<Leadership>>>,
     /// The state of this node, and the statements of members; unset until gossip runs.
@@ -136,7 +136,7 @@ impl RpcClient {
             dialer,
             idle: Arc::default(),
             tls,
-            multiplexed: Connections::default(),
+            multiplexed: Arc::default(),
             agent: None,
             leadership: Arc::default(),
             identity: Arc::default(),
@@ -158,6 +158,12 @@ impl RpcClient {
     /// Names this node and its cluster from now on in Raft messages. Called once.
     pub(crate) fn state_identity(&self, status: watch::Receiver<Status>, gossip: Gossip) {
         let _ = self.identity.set((status, gossip));
+    }
+
+    pub(super) fn name_agent<B>(&self, request: &mut Request<B>) {
+        if let Some(agent) = &self.agent {
+            request.headers_mut().insert(AGENT, agent.clone());
+        }
     }
 
     /// Names the sender, the receiver and the cluster of a Raft message.
@@ -247,14 +253,14 @@ impl RpcClient {
         let deadline = Instant::now() + timeout;
         let reused = self.idle.lock().get_mut(&(to, lane)).and_then(Vec::pop);
         if let Some(connection) = reused {
-            match self.exchange(connection, to, lane, request.clone().map(full), deadline).await {
+            match self.exchange(connection, to, lane, request.clone().map(whole_body), deadline).await {
                 // The other node had closed the idle connection.
                 Err(RpcError::NotSent { .. }) => {}
                 result => return result,
             }
         }
         let connection = self.connect(to, lane, deadline).await?;
-        self.exchange(connection, to, lane, request.map(full), deadline).await
+        self.exchange(connection, to, lane, request.map(whole_body), deadline).await
     }
 
     async fn exchange(
@@ -269,9 +275,7 @@ impl RpcClient {
         if let Ok(host) = HeaderValue::try_from(to.to_string()) {
             request.headers_mut().insert(HOST, host);
         }
-        if let Some(agent) = &self.agent {
-            request.headers_mut().insert(AGENT, agent.clone());
-        }
+        self.name_agent(&mut request);
         let PooledConnection { sender, socket } = &mut connection;
         let exchange = socket.during(async {
             let response = sender.try_send_request(request).await.map_err(|mut error| {
@@ -301,7 +305,7 @@ impl RpcClient {
     }
 
     /// Opens a connection.
-    pub(crate) async fn stream(
+    pub(super) async fn stream(
         &self,
         to: SocketAddr,
         lane: Lane,
@@ -374,10 +378,6 @@ impl RpcClient {
             }
         }
     }
-}
-
-fn full(body: Bytes) -> Body {
-    BodyExt::boxed_unsync(Full::new(body).map_err(|never| match never {}))
 }
 
 /// Adds the token that the other node checks.

@@ -24,14 +24,10 @@
 //! tells servers and client agents apart, except that a client agent says what it is. With access control, the writes of
 //! client agents are checked by the token that comes with them.
 
-/// An open connection to another node.
-pub(crate) type Connection = Box<dyn crate::sockets::Stream>;
-
 mod answer;
 mod applicant;
 pub(crate) mod caller;
 mod client;
-mod connections;
 mod convert;
 mod handlers;
 mod multiplexed;

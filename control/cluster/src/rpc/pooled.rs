@@ -7,16 +7,12 @@ use std::net::SocketAddr;
 use std::pin::{Pin, pin};
 use std::task::{Context, Poll};
 
-use bytes::Bytes;
-use http_body_util::combinators::UnsyncBoxBody;
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper_util::rt::TokioIo;
 use tracing::debug;
 
+use crate::http2::Body;
 use crate::sockets::Stream;
-
-/// The body of a request.
-pub(super) type Body = UnsyncBoxBody<Bytes, std::io::Error>;
 
 type Connection = http1::Connection<TokioIo<Box<dyn Stream>>, Body>;
 

@@ -10,6 +10,7 @@ use callboard::check::schedule::Reap;
 use callboard_cluster::Error;
 use callboard_proto::CheckId;
 use callboard_proto::api::query::Consistency;
+use callboard_proto::backoff;
 use callboard_registry::{Command, Registry, Topic};
 use futures_util::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
@@ -85,7 +86,7 @@ struct Sync {
 /// An entry that the leader refused.
 struct Refused {
     reason: String,
-    pause: Duration,
+    times: u32,
     until: Instant,
 }
 
@@ -255,8 +256,9 @@ impl Sync {
                 reason, "the registry refused a registration of this agent; retrying with growing pauses"
             );
         }
-        let pause = known.map_or(REFUSED.0, |known| (known.pause * 2).min(REFUSED.1));
-        self.refused.insert(key, Refused { reason, pause, until: Instant::now() + pause });
+        let times = known.map_or(1, |known| known.times + 1);
+        let pause = backoff::doubling(REFUSED.0, REFUSED.1, times);
+        self.refused.insert(key, Refused { reason, times, until: Instant::now() + pause });
     }
 
     /// Notes since when checks are critical that deregister their service after a while.
