@@ -16,6 +16,7 @@ use callboard_proto::api::meta::FILTERED_BY_ACLS;
 use callboard_proto::bridge::Connection;
 use clap::Args;
 use http::{Method, StatusCode};
+use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
@@ -252,6 +253,14 @@ pub(crate) struct Api {
     stale: bool,
 }
 
+/// The name of an agent.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct Agent {
+    pub(crate) node_name: String,
+    pub(crate) datacenter: String,
+}
+
 impl Api {
     fn new(settings: ClientBuilder, flags: &ClientFlags) -> Result<Self, Failure> {
         Ok(Self { client: settings.build()?, datacenter: flags.datacenter.clone(), stale: flags.stale })
@@ -278,6 +287,16 @@ impl Api {
             Some(name) => Ok(name.clone()),
             None => Ok(self.client.catalog_datacenters().await?.into_iter().next().unwrap_or_default()),
         }
+    }
+
+    /// The contacted agent.
+    pub(crate) async fn agent(&self, doing: &str) -> Result<Agent, Failure> {
+        #[derive(Deserialize)]
+        #[serde(rename_all = "PascalCase")]
+        struct Own {
+            config: Agent,
+        }
+        Ok(self.json::<Own>(doing, Target::new("/v1/agent/self")).await?.config)
     }
 
     /// The target with the parameters from the flags.

@@ -86,8 +86,7 @@ pub(crate) async fn leave(leave: Leave) -> CommandResult {
     let api = leave.client.api()?;
     api.require_own_datacenter("leave").await?;
     if leave.if_scaled_down {
-        let own: serde_json::Value = api.json("Error reading the node's name", Target::new("/v1/agent/self")).await?;
-        let pod = own["Config"]["NodeName"].as_str().unwrap_or_default();
+        let pod = &api.agent("Error reading the node's name").await?.node_name;
         let is_scaled_away = async { Kubernetes::own()?.is_scaled_away(pod).await }.await;
         if !is_scaled_away.map_err(|error| Failure::caused_by(Kind::Failed, "Error leaving", &error))? {
             return print_line(format!("{pod} will return, and stays a member")).map(|()| 0);

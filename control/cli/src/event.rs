@@ -1,12 +1,12 @@
 //! `event`: fires a user event.
 
+use callboard_proto::api::event::UserEvent;
 use clap::Args;
-use serde_json::Value;
 
 use crate::client::{ClientFlags, Target, decode};
 use crate::error::{CommandResult, Failure};
 use crate::input::data;
-use crate::output::{print_line, text};
+use crate::output::print_line;
 
 /// Fire a user event
 #[derive(Debug, Args)]
@@ -45,7 +45,7 @@ pub(crate) async fn run(fire: Fire) -> CommandResult {
         .maybe("tag", fire.tag.as_deref());
     let doing = "Error firing event";
     let answer = fire.client.api()?.put(doing, target, payload).await?;
-    let event: Value = decode(doing, &answer)?;
-    print_line(format!("Event ID: {}", text(&event, "ID")))?;
+    let event: UserEvent = decode(doing, &answer)?;
+    print_line(format!("Event ID: {}", event.id))?;
     Ok(0)
 }

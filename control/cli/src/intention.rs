@@ -1,5 +1,6 @@
 //! `intention`: which services may call each other.
 
+use callboard_proto::api::intention::IntentionCheck;
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
@@ -165,8 +166,7 @@ async fn check(pair: Pair) -> CommandResult {
     let target = Target::new("/v1/connect/intentions/check")
         .parameter("source", &pair.source)
         .parameter("destination", &pair.destination);
-    let found: Value = pair.client.api()?.json("Error checking the connection", target).await?;
-    let allowed = found["Allowed"] == true;
+    let IntentionCheck { allowed } = pair.client.api()?.json("Error checking the connection", target).await?;
     print_line(if allowed { "Allowed" } else { "Denied" })?;
     Ok(if allowed { 0 } else { DENIED })
 }

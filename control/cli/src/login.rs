@@ -4,14 +4,14 @@ use std::io::Write as _;
 use std::path::PathBuf;
 
 use callboard_cluster::private_files;
+use callboard_proto::api::acl::Token;
 use clap::Args;
 use http::Method;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::client::{ClientFlags, Target, decode};
 use crate::error::{CommandResult, Failure, Kind};
 use crate::input::file_text;
-use crate::output::text;
 
 /// Log in with an auth method and store the token in a file
 #[derive(Debug, Args)]
@@ -55,10 +55,10 @@ pub(crate) async fn login(login: Login) -> CommandResult {
     let body = json!({"AuthMethod": login.method, "BearerToken": bearer, "Meta": meta}).to_string();
     let doing = "Error logging in";
     let answer = login.client.api()?.send(doing, Method::POST, Target::new("/v1/acl/login"), body).await?;
-    let token: Value = decode(doing, &answer)?;
+    let token: Token = decode(doing, &answer)?;
     let path = &login.token_sink_file;
     let written = private_files::create(path).and_then(|mut file| {
-        file.write_all(text(&token, "SecretID").as_bytes())?;
+        file.write_all(token.secret_id.as_bytes())?;
         file.sync_all()
     });
     written.map_err(|error| {

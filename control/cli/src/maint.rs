@@ -1,12 +1,14 @@
 //! `maint`: maintenance mode. Without a flag, lists what is in maintenance mode.
 
+use std::collections::BTreeMap;
+
+use callboard_proto::api::health::HealthCheck;
 use callboard_proto::check::{NODE_MAINTENANCE, SERVICE_MAINTENANCE};
 use clap::Args;
-use serde_json::Value;
 
 use crate::client::{ClientFlags, Target};
 use crate::error::{CommandResult, Failure};
-use crate::output::{print_line, text};
+use crate::output::print_line;
 
 /// Enable or disable maintenance mode of a node or an instance
 #[derive(Debug, Args)]
@@ -41,7 +43,7 @@ pub(crate) async fn run(maint: Maint) -> CommandResult {
             return Err(Failure::usage("Reason may only be provided with -enable"));
         }
         (false, false) => {
-            let checks: Value = api.json("Error getting checks", Target::new("/v1/agent/checks")).await?;
+            let checks = api.json("Error getting checks", Target::new("/v1/agent/checks")).await?;
             return list(&checks);
         }
         _ => {}
@@ -60,13 +62,12 @@ pub(crate) async fn run(maint: Maint) -> CommandResult {
     Ok(0)
 }
 
-fn list(checks: &Value) -> CommandResult {
-    for check in checks.as_object().into_iter().flat_map(|checks| checks.values()) {
-        let id = text(check, "CheckID");
+fn list(checks: &BTreeMap<String, HealthCheck>) -> CommandResult {
+    for (id, check) in checks {
         if id == NODE_MAINTENANCE {
-            print_line(format!("Node:\n  Name:   {}\n  Reason: {}\n", text(check, "Node"), text(check, "Notes")))?;
+            print_line(format!("Node:\n  Name:   {}\n  Reason: {}\n", check.node, check.notes))?;
         } else if let Some(instance) = id.strip_prefix(SERVICE_MAINTENANCE) {
-            print_line(format!("Service:\n  ID:     {instance}\n  Reason: {}\n", text(check, "Notes")))?;
+            print_line(format!("Service:\n  ID:     {instance}\n  Reason: {}\n", check.notes))?;
         }
     }
     Ok(0)

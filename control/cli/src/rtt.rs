@@ -3,11 +3,10 @@
 use callboard_proto::api::coordinate::{CoordinateShown, DatacenterMap};
 use callboard_proto::coordinate::Coordinate;
 use clap::Args;
-use serde_json::Value;
 
-use crate::client::{ClientFlags, Target};
+use crate::client::{Agent, ClientFlags, Target};
 use crate::error::{CommandResult, Failure, Kind};
-use crate::output::{print_line, text};
+use crate::output::print_line;
 
 /// Estimate the round trip time between two nodes
 #[derive(Debug, Args)]
@@ -29,8 +28,7 @@ pub(crate) async fn run(rtt: Rtt) -> CommandResult {
     let to = match (&rtt.to, rtt.wan) {
         (Some(to), _) => to.clone(),
         (None, wan) => {
-            let found: Value = api.json("Error looking up agent info", Target::new("/v1/agent/self")).await?;
-            let (node, datacenter) = (text(&found["Config"], "NodeName"), text(&found["Config"], "Datacenter"));
+            let Agent { node_name: node, datacenter } = api.agent("Error looking up agent info").await?;
             if wan { format!("{node}.{datacenter}") } else { node }
         }
     };

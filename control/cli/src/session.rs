@@ -1,8 +1,9 @@
 //! `session`: sessions, which hold locks.
 
+use callboard_proto::api::session::{Session, SessionCreated};
 use clap::{Args, Subcommand};
 use http::StatusCode;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::client::{ClientFlags, PATIENCE, Target, decode, rows, success};
 use crate::error::{CommandResult, Failure, Kind};
@@ -123,8 +124,8 @@ async fn open(create: Create) -> CommandResult {
     }
     let doing = "Error opening session";
     let answer = create.client.api()?.put_json(doing, Target::new("/v1/session/create"), &body).await?;
-    let session: Value = decode(doing, &answer)?;
-    print_line(text(&session, "ID"))?;
+    let session: SessionCreated = decode(doing, &answer)?;
+    print_line(session.id)?;
     Ok(0)
 }
 
@@ -135,8 +136,8 @@ async fn renew(one: One) -> CommandResult {
         return Err(Failure::new(Kind::NotFound, format!("Error! No session exists with id: {}", one.id)));
     }
     let doing = "Error renewing session";
-    let sessions = rows(decode(doing, &success(doing, answer)?)?);
-    let ttl = sessions.first().map(|session| text(session, "TTL")).unwrap_or_default();
+    let sessions: Vec<Session> = decode(doing, &success(doing, answer)?)?;
+    let ttl = sessions.first().map(|session| session.ttl.as_str()).unwrap_or_default();
     print_line(format!("Renewed session: {} for {ttl}", one.id))?;
     Ok(0)
 }

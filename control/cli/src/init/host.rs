@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 
 use callboard_cluster::tls::issue::Role;
+use callboard_proto::api::catalog::CatalogNode;
 use serde_json::{Value, json};
 
 use super::addition::Addition;
@@ -94,8 +95,8 @@ Copy the directory to {address}, and run there:
     /// The token of the agent would let it overwrite a node of that name that the directory does not know.
     async fn check_catalog(&self, api: &Api) -> Result<(), Failure> {
         let Node { name, address } = &self.node;
-        let known: Value = api.json("reading the catalog", Target::of("/v1/catalog/node/", name)).await?;
-        match known["Node"]["Address"].as_str().filter(|other| other.parse() != Ok(*address)) {
+        let known: Option<CatalogNode> = api.json("reading the catalog", Target::of("/v1/catalog/node/", name)).await?;
+        match known.map(|known| known.node.address).filter(|other| other.parse() != Ok(*address)) {
             Some(other) => Err(Failure::new(Kind::Conflict, format!("the cluster has a node {name} at {other}"))
                 .hint("choose another name, or remove that node first")),
             None => Ok(()),

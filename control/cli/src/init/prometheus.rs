@@ -2,7 +2,8 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use serde_json::{Value, json};
+use callboard_proto::api::acl::Policy;
+use serde_json::json;
 
 use super::addition::Addition;
 use super::directory::{Directory, HTTPS_PORT};
@@ -18,9 +19,9 @@ service_prefix "" { policy = "read" }
 /// Creates the files and the token, and returns the next steps.
 pub(super) async fn add(cluster: &Directory) -> Result<String, Failure> {
     let mut addition = Addition::begin(cluster, "prometheus").await?;
-    let policies: Vec<Value> = addition.api.json("listing the policies", Target::new("/v1/acl/policies")).await?;
+    let policies: Vec<Policy> = addition.api.json("listing the policies", Target::new("/v1/acl/policies")).await?;
     let name = format!("{POLICY}-{}", cluster.datacenter);
-    if !policies.iter().any(|policy| policy["Name"] == name) {
+    if !policies.iter().any(|policy| policy.name == name) {
         let policy = json!({"Name": name, "Rules": RULES, "Datacenters": [cluster.datacenter]});
         addition.api.put_json("creating a policy", Target::new("/v1/acl/policy"), &policy).await?;
     }

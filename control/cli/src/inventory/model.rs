@@ -1,5 +1,6 @@
 //! Nodes with their instances and checks, as the commands read them.
 
+use callboard_proto::api::catalog::NodeShown;
 use callboard_proto::api::health::HealthCheck;
 use callboard_proto::check::{AggregatedStatus, SERF_HEALTH};
 use serde::Deserialize;
@@ -7,7 +8,6 @@ use serde_json::Value;
 
 use crate::client::{Api, Target};
 use crate::error::{Failure, Kind};
-use crate::output::text;
 
 /// The path of all nodes with everything on them.
 pub(super) const NODES: &str = "/v1/internal/ui/nodes";
@@ -36,8 +36,8 @@ impl Node {
         if let Some(node) = api.json_if("reading the node", Target::of("/v1/internal/ui/node/", name)).await? {
             return Ok(node);
         }
-        let all: Vec<Value> = api.json("listing nodes", Target::new("/v1/catalog/nodes")).await?;
-        Err(unknown("node", name, all.iter().map(|node| text(node, "Node")), "callboard nodes list"))
+        let all: Vec<NodeShown> = api.json("listing nodes", Target::new("/v1/catalog/nodes")).await?;
+        Err(unknown("node", name, all.iter().map(|node| node.node.to_string()), "callboard nodes list"))
     }
 
     /// The checks of the node itself, and those of the instance with this id.
@@ -55,8 +55,7 @@ impl Node {
         if self.agent_check().is_none() || api.remote_datacenter().await?.is_some() {
             return Ok(false);
         }
-        let own: Value = api.json("reading the name of the agent", Target::new("/v1/agent/self")).await?;
-        Ok(text(&own["Config"], "NodeName").eq_ignore_ascii_case(&self.name))
+        Ok(api.agent("reading the name of the agent").await?.node_name.eq_ignore_ascii_case(&self.name))
     }
 }
 
