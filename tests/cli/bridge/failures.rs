@@ -192,10 +192,12 @@ fn long_a_move_that_the_last_release_began_goes_on() {
         let bridge = Process::start(&mut released(pair.copying("bridge")));
         assert_eq!(finish(&mut released(pair.command(&format!("bridge {command}")))).code, 0);
         stop(bridge);
+        // That release copies Callboard's own tokens at its cutover.
+        let before = pair.accept(&own);
         _ = pair.old.delete(&revoked.path).ok();
         let _bridge = pair.bridge();
         assert_eq!(pair.ask("status", 0).contains("Callboard leads"), command == "cutover");
-        assert_eq!([pair.accept(&own), pair.accept(&revoked)], [[false, true], [false; 2]]);
+        assert_eq!([pair.accept(&own), pair.accept(&revoked)], [before, [false; 2]]);
         set(pair.new, "a", "2");
         assert!(!set(pair.new, &format!("lock?acquire={}", session(pair.new)), ""));
         pair.ask("cutover", 0);

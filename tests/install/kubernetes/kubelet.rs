@@ -90,6 +90,9 @@ fn run_pod(metadata: &Value, number: u8, shared: &Path, stop: &AtomicBool) {
         Some(send("PUT", &format!("{path}/status"), &pod).ok().json())
     };
     let Some(object) = report("Running", false) else { return };
+    // A volume is attached to one pod at a time, and its predecessor may have been deleted by force.
+    let attachment = std::fs::File::create(shared.join(format!("{}.lock", text(&metadata["name"])))).unwrap();
+    attachment.lock().unwrap();
     let mut pod = Pod::start(object, number, shared);
     let mut was_ready = false;
     // A pod that is deleted by force is killed.
