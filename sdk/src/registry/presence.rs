@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, timeout};
 use tracing::debug;
 
 use super::api::Api;
@@ -76,6 +76,6 @@ async fn hold(api: &Api, id: &watch::Sender<Option<u64>>) {
             Ok(None) => next += RETRY_REFUSED,
             Err(error) => debug!(error = chain(&error), "could not open a presence; retrying"),
         }
-        sleep_until(next).await;
+        api.transport.pause_until(next).await;
     }
 }

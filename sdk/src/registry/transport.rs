@@ -32,6 +32,8 @@ const BETTER_RESPONSE_MAX: Duration = Duration::from_millis(500);
 
 /// The time limit of a login or a logout.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(5);
+/// How often a pause looks for another token.
+const TOKEN_POLL: Duration = Duration::from_secs(1);
 
 /// Settings of a [`Transport`].
 #[derive(Debug, Clone)]
@@ -121,6 +123,19 @@ impl Transport {
     /// Returns the token of the next request.
     pub(crate) fn token(&self) -> Option<HeaderValue> {
         self.requester.token()
+    }
+
+    /// Pauses after a failure or a refusal. Another token ends the pause, because it may be accepted.
+    pub(crate) async fn pause_until(&self, end: Instant) {
+        let replaced = async {
+            let token = self.token();
+            while self.token() == token {
+                tokio::time::sleep(TOKEN_POLL).await;
+            }
+        };
+        if Instant::now() < end {
+            _ = Box::pin(tokio::time::timeout_at(end, replaced)).await;
+        }
     }
 
     /// Returns whether a request was refused whose token has been replaced since, as may happen while it waits.

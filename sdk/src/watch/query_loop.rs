@@ -121,7 +121,8 @@ impl<T> QueryLoop<T> {
     /// the same call.
     pub(crate) async fn next(&mut self) -> Update<Option<T>> {
         loop {
-            tokio::time::sleep_until(self.resume).await;
+            self.api.transport.pause_until(self.resume).await;
+            self.resume = Instant::now();
             tokio::time::sleep_until(self.rate.take(Instant::now())).await;
             let response = match (self.send().await, self.poll) {
                 (Ok((value, meta)), Some(pause)) if meta == WITHOUT_INDEX => {

@@ -156,7 +156,7 @@ impl ServiceLoop {
                 },
                 (Step::Retry(after), response) => {
                     self.failed(response.err(), failures, after);
-                    tokio::time::sleep(after).await;
+                    self.registry.api().transport.pause_until(Instant::now() + after).await;
                 }
                 // Only responses are published or withheld.
                 (Step::Publish | Step::Unchanged | Step::Doubt, Err(_)) => {}

@@ -146,3 +146,20 @@ async fn servers_are_listed_as_configured() {
     let client = Client::builder().server("one:1").server("two:2").dialer(registry.dialer()).build().unwrap();
     assert_eq!(client.servers().iter().map(|server| server.authority()).collect::<Vec<_>>(), ["one:1", "two:2"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn another_token_ends_the_pause_of_refused_watches() {
+    let registry = Registry::start();
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, "revoked").unwrap();
+    let client = registry.builder().token_file(&file).build().unwrap();
+    registry.fault("", "/", Fault::Status(403, "ACL not found"));
+    let _service = client.watch("web").unwrap();
+    let _key = client.watch_key::<u32>("limit").unwrap();
+    let queries = || ["/v1/health/service/web", "/v1/kv/limit"].map(|path| registry.count(path));
+    sleep(5 * SECOND).await;
+    assert_eq!(queries(), [1, 1]);
+    std::fs::write(&file, "another").unwrap();
+    sleep(2 * SECOND).await;
+    assert_eq!(queries(), [2, 2]);
+}
