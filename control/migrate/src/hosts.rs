@@ -88,7 +88,13 @@ impl Host {
     pub(crate) fn is_mirror(&self) -> bool {
         // A user's registration replaces the metadata, but leaves the check.
         let has_check = !self.has_id && self.checks.contains_key(BRIDGE);
-        has_check || (!self.has_agent && !self.node["Meta"][BRIDGE].is_null())
+        let is_marked = |row: &Value| !row["Meta"][BRIDGE].is_null();
+        // Consul may remove a former member's node between two writes. The second then creates one without an address.
+        let is_remnant = || {
+            text(&self.node, "Address").is_empty()
+                && (self.services.values().any(is_marked) || self.checks.values().any(is_mirrored_check))
+        };
+        has_check || (!self.has_agent && (is_marked(&self.node) || is_remnant()))
     }
 
     /// Adds the rows of the host, under its present name.
@@ -114,9 +120,13 @@ fn take_mirrored(services: &mut Vec<Value>, checks: &mut Vec<Value>) -> Vec<(Row
     let services = services.extract_if(.., |service| !service["Meta"][BRIDGE].is_null());
     let mut taken: Vec<_> = services.map(|service| (RowKind::Service, service)).collect();
     checks.retain(|check| taken.iter().all(|(_, service)| service["ID"] != check["ServiceID"]));
-    let checks = checks.extract_if(.., |check| text(check, "Notes").ends_with(MIRRORED));
+    let checks = checks.extract_if(.., |check| is_mirrored_check(check));
     taken.extend(checks.map(|check| (RowKind::Check, check)));
     taken
+}
+
+fn is_mirrored_check(check: &Value) -> bool {
+    text(check, "Notes").ends_with(MIRRORED)
 }
 
 fn unreserved(mut row: Value, field: &str) -> Value {

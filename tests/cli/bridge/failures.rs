@@ -3,6 +3,7 @@
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
+use callboard_tests::http::Http;
 use callboard_tests::node::Node;
 use callboard_tests::process::Process;
 use callboard_tests::{binaries, wait};
@@ -171,6 +172,27 @@ fn a_callboard_can_take_the_place_of_consul() {
         set(new.http, "a", command);
         wait::until_true("the write", LIMIT, || get(old.http, "a") == command);
     }
+}
+
+#[test]
+#[ignore = "needs Consul: cargo verify"]
+fn a_mirror_that_consul_removes_between_two_writes_is_completed() {
+    let mut pair = Pair::start();
+    let old = pair.old;
+    external(pair.new, "db", 9);
+    let was_removed = AtomicBool::new(false);
+    let relay = Relay::start(pair.from, move |target| {
+        let has_node = || !old.get("/v1/catalog/node/db").json().is_null();
+        if target.starts_with("/v1/catalog/register") && has_node() && !was_removed.swap(true, Relaxed) {
+            old.put_json("/v1/catalog/deregister", &json!({"Node": "db"}));
+        }
+        None
+    });
+    pair.from = relay.address;
+    let _bridge = pair.bridge();
+    pair.ask("status", 0);
+    let address = |side: Http| side.get("/v1/catalog/service/db").json()[0]["Address"].take();
+    assert_eq!(address(old), address(pair.new));
 }
 
 #[test]

@@ -66,8 +66,7 @@ fn host(stage: &Stage, port: u64) -> Host {
     let name = format!("h{port}");
     let rules = format!("node \"{name}\" {{ policy = \"write\" }}\nservice_prefix \"\" {{ policy = \"read\" }}");
     let mut host = Host::new(&name, &json!({"agent": token(stage.consul.http, &name, &rules).1}));
-    host.agent = Some(stage.start(&host, "consul agent", ""));
-    host.until_registered();
+    stage.start_agent(&mut host, "consul agent");
     for service in [
         json!({"Name": "web", "Port": port, "Check": {"TCP": stage.consul.http.address, "Interval": "1s"}}),
         json!({"Name": "job", "Port": port, "Check": {"TTL": "10m"}}),

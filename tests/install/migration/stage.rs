@@ -59,11 +59,9 @@ impl Host {
         Session::start(bash, &format!("export PATH='{path}':\"$PATH\"\n{script}"))
     }
 
-    pub(super) fn until_registered(&self) {
-        wait::until_true(&format!("{} in the catalog", self.name), LIMIT, || {
-            let reply = self.http.request("GET", &format!("/v1/health/node/{}", self.name), b"");
-            reply.is_ok_and(|reply| reply.text().contains("Agent alive"))
-        });
+    fn is_registered(&self) -> bool {
+        let reply = self.http.request("GET", &format!("/v1/health/node/{}", self.name), b"");
+        reply.is_ok_and(|reply| reply.text().contains("Agent alive"))
     }
 }
 
@@ -83,8 +81,9 @@ impl Stage {
                 Some(host.shell(&format!("exec {program} agent -config-dir consul.d -server -bootstrap {flags}")));
             host
         });
-        consul.until_registered();
-        callboard.until_registered();
+        wait::until_true("both servers in their catalogs", LIMIT, || {
+            consul.is_registered() && callboard.is_registered()
+        });
         let page = fs::read_to_string(binaries::workspace().join("control/docs/migrate.md")).expect("the page exists");
         Stage { consul, callboard, others: Vec::new(), page: page.replace(":9510", ":0") }
     }
@@ -140,8 +139,19 @@ impl Stage {
         } else {
             old.0.kill();
         }
-        host.agent = Some(self.start(host, start, ""));
-        host.until_registered();
+        self.start_agent(host, start);
+    }
+
+    /// Starts a client agent. One of Consul 1.7.3 can crash in a race of its own start, and is then started again.
+    pub(super) fn start_agent(&self, host: &mut Host, words: &str) {
+        let mut agent = self.start(host, words, "");
+        wait::until_true(&format!("{} in the catalog", host.name), LIMIT, || {
+            if !agent.0.is_alive() && agent.0.stderr().contains("monitorACLMode") {
+                agent = self.start(host, words, "");
+            }
+            host.is_registered()
+        });
+        host.agent = Some(agent);
     }
 
     pub(super) fn sides(&self) -> [Http; 2] {
