@@ -319,6 +319,11 @@ fn after_an_abort_consul_is_as_it_was_apart_from_the_writes_of_users() {
     let mut host = host(&stage, 1);
     token(callboard, "own", "");
     wait::until_true("the instance", LIMIT, || passing(consul, "web") == [1]);
+    wait::until_true("the first sync of each agent", LIMIT, || {
+        ["consul-1", "h1"]
+            .iter()
+            .all(|node| consul.get(&format!("/v1/catalog/node/{node}")).json()["Node"]["Meta"].is_object())
+    });
     let before = contents(consul);
     let mut bridge = stage.start(&stage.callboard, "callboard bridge consul", "");
     stage.bridge("status");
