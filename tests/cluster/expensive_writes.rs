@@ -81,8 +81,11 @@ fn no_write_deposes_the_leader() {
             scope.spawn(move || assert!(send(admin, token, "PUT", "/v1/config", body).text().contains(refusal)));
         }
     });
+    assert_eq!(term(), first_term, "after the large routers");
+    let document = read("/v1/openapi.json").unwrap();
+    assert_eq!(term(), first_term, "after generating the OpenAPI document");
     let most_values = json!({"Meta": many(170_000, |_| json!({}))}).to_string();
-    for (path, methods) in read("/v1/openapi.json").unwrap()["paths"].as_object().unwrap() {
+    for (path, methods) in document["paths"].as_object().unwrap() {
         // The argument is valid as a name, and as an address to join.
         let path = &path.split_once('{').map_or(path.clone(), |(start, _)| format!("{start}{join}"));
         for method in methods.as_object().unwrap().keys().filter(|method| *method != "get") {

@@ -155,7 +155,7 @@ impl Api {
         })
     }
 
-    /// Runs validation that may take long, for one request at a time and without holding up the tasks of Raft.
+    /// Runs work that may take long, for one request at a time and without holding up the tasks of Raft.
     pub(crate) async fn heavy<T>(&self, work: impl FnOnce() -> T) -> T {
         let _turn = self.heavy_turn.lock().await;
         callboard_cluster::long_work(work)

@@ -14,7 +14,7 @@ use crate::handlers::{
 };
 use crate::response::reply;
 use crate::route::schema::schema_of;
-use crate::route::{self, Host, Mark, Route, ready};
+use crate::route::{self, Host, Mark, Route};
 use crate::serve::openapi;
 
 /// All routes. Each handler module declares its own.
@@ -74,9 +74,9 @@ static FAMILIES: &[&[Route]] = &[
 ];
 
 /// Declared here because the document is generated from this table.
-const OPENAPI: &[Route] = &[route::get("/v1/openapi.json", "The OpenAPI document of this API", |_| {
+const OPENAPI: &[Route] = &[route::get("/v1/openapi.json", "The OpenAPI document of this API", |call| {
     static DOCUMENT: LazyLock<Bytes> = LazyLock::new(|| reply::encode(&openapi::describe(all()), true));
-    ready(Ok(reply::json_bytes(DOCUMENT.clone())))
+    Box::pin(async { Ok(reply::json_bytes(call.api.heavy(|| DOCUMENT.clone()).await)) })
 })
 .local()
 .returns(schema_of::<Map<String, Value>>())

@@ -56,9 +56,12 @@ impl Call<'_> {
         self.unknown.extend(self.params.names().filter(|name| !is_known(name)).map(|name| format!("?{}", clip(name))));
         if matches!(route.body, Body::Empty)
             && self.body.as_ref().is_some_and(|body| !body.is_longer_than(BODY_MAX as u64))
-            && let Ok(Value::Object(fields)) = decoding(&self.body(BODY_MAX).await?, decode::parse)
         {
-            self.unknown.extend(fields.keys().map(|name| clip(name)));
+            decoding(&self.body(BODY_MAX).await?, |body| {
+                if let Ok(Value::Object(fields)) = decode::parse(body) {
+                    self.unknown.extend(fields.keys().map(|name| clip(name)));
+                }
+            });
         }
         Ok(())
     }
