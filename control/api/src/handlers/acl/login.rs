@@ -1,9 +1,12 @@
 //! `/v1/acl/login` and `/v1/acl/logout`: tokens that are created and deleted by a login.
 
+use std::time::Duration;
+
 use callboard_cluster::acl::{Secret, UnknownToken, login, now};
 use callboard_node::kubernetes::Kubernetes;
 use callboard_proto::api::acl::{LoginRequest, Token};
 use callboard_registry::{AclCommand, Command, Write};
+use tokio::sync::Semaphore;
 
 use super::show::shown;
 use crate::guard::input::clip;
@@ -11,6 +14,11 @@ use crate::request::call::Call;
 use crate::response::reply::{Failure, Response, json};
 use crate::route::schema::*;
 use crate::route::{Bridged, Mark, Route, post};
+
+/// The token reviews that run at a time. Anybody may try to log in, and must not flood the API server by that.
+static REVIEWS: Semaphore = Semaphore::const_new(8);
+/// How long a login waits for its turn.
+const QUEUE_TIMEOUT: Duration = Duration::from_secs(4);
 
 pub(crate) const ROUTES: &[Route] = &[
     post("/v1/acl/login", "Log in: exchange a JWT for a token", |call| Box::pin(log_in(call)))
@@ -58,13 +66,12 @@ async fn log_in(call: &mut Call<'_>) -> Result<Response, Failure> {
 
 /// Has Kubernetes verify a token.
 async fn review(config: &str, token: &str) -> Result<login::Claims, Failure> {
-    /// Anybody may try to log in, and must not flood the API server by that.
-    static TURNS: tokio::sync::Semaphore = tokio::sync::Semaphore::const_new(8);
     let invalid = || login::LoginError::Refused("BearerToken is not a valid token of a service account".to_owned());
     if token.trim().is_empty() || token.len() > login::PROOF_MAX {
         return Err(invalid().into());
     }
-    let _turn = TURNS.acquire().await;
+    let busy = |_| Failure::Refused("too many logins are waiting for Kubernetes; try again".to_owned());
+    let _permit = tokio::time::timeout(QUEUE_TIMEOUT, REVIEWS.acquire()).await.map_err(busy)?;
     let account = async { Kubernetes::of_auth_method(config)?.review(token).await }.await;
     Ok(account.map_err(|error| Failure::Refused(error.to_string()))?.ok_or_else(invalid)?.into())
 }
@@ -88,4 +95,16 @@ async fn log_out(call: &Call<'_>) -> Result<Response, Failure> {
     let command = AclCommand::TokensDelete { accessors: vec![accessor] };
     call.api.cluster.propose(Command::Acl(command)).await?;
     Ok(json(&true, call.pretty()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_login_is_refused_while_all_reviews_hang() {
+        let _hanging = Vec::from_iter(std::iter::from_fn(|| REVIEWS.try_acquire().ok()));
+        let result = tokio::time::timeout(2 * QUEUE_TIMEOUT, review("{}", "token")).await.unwrap();
+        assert!(result.unwrap_err().to_string().contains("too many logins"));
+    }
 }
