@@ -5,8 +5,8 @@
 //!
 //! | Crate | Contains | Uses |
 //! | --- | --- | --- |
-//! | `callboard-cli` | the commands that are clients of a node | node |
-//! | `callboard-api` ([`http`]) | Consul's HTTP API, change streams, the console | node |
+//! | `callboard-cli` | the commands that are clients of a node | node, migrate, release |
+//! | `callboard-api` ([`http`]) | Consul's HTTP API, change streams, the console | node, migrate, release |
 //! | `callboard-xds` ([`xds`]) | the xDS server | node |
 //! | `callboard-node` | health checks, local state, sessions, the CA, DNS, events, telemetry | cluster |
 //! | `callboard-migrate` | import, export and the bridge to Consul | node |
